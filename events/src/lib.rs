@@ -4,13 +4,10 @@
 //!   bytes from network or disk ──▶ parse ──▶ validated types ──▶ projector, nodes, agent, factory
 //!
 //!   identity/       device identity: OTP record, fingerprint, device key
-//!   envelope/       wire messages: ticket, activation, resume, heartbeat, verdict
 //!   license/        activation codes and license tokens
 //!   service.rs      why a device may not play, and what its customer can do
-//!   update/         signed update offers
 //!   vocabulary/     event types, one file per family
 //!   batch.rs        the payload of a Raft entry
-//!   trust_bundle.rs new keys, endpoints and CAs for terminals
 //!   text.rs         tolerant decoding of user-supplied text
 //!   span.rs         parsing and formatting of durations
 //!   spread.rs       login jitter after an outage
@@ -27,7 +24,6 @@ pub mod armored;
 pub mod batch;
 pub mod case_notice;
 pub mod case_number;
-pub mod envelope;
 pub mod identity;
 pub mod ids;
 pub mod json;
@@ -35,15 +31,13 @@ pub mod keyring;
 pub mod license;
 pub mod limits;
 pub mod log;
-mod reader;
+pub mod reader;
 #[cfg(feature = "schema")]
 pub mod schema;
-mod secret;
+pub mod secret;
 pub mod service;
 pub mod span;
 pub mod spread;
 pub mod text;
 pub mod time;
-pub mod trust_bundle;
-pub mod update;
 pub mod vocabulary;

@@ -1,67 +1,67 @@
 //! A cursor for parsing fixed-layout binary data. Integers are little endian.
 
 /// There are too few bytes, or too many. The error of each format converts from it.
-pub(crate) struct LengthError;
+pub struct LengthError;
 
-pub(crate) struct Reader<'a>(&'a [u8]);
+pub struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    pub(crate) const fn new(bytes: &'a [u8]) -> Self {
+    pub const fn new(bytes: &'a [u8]) -> Self {
         Reader(bytes)
     }
 
-    pub(crate) fn slice(&mut self, len: usize) -> Result<&'a [u8], LengthError> {
+    pub fn slice(&mut self, len: usize) -> Result<&'a [u8], LengthError> {
         let (head, tail) = self.0.split_at_checked(len).ok_or(LengthError)?;
         self.0 = tail;
         Ok(head)
     }
 
-    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], LengthError> {
+    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], LengthError> {
         let (head, tail) = self.0.split_first_chunk::<N>().ok_or(LengthError)?;
         self.0 = tail;
         Ok(*head)
     }
 
-    pub(crate) fn u8(&mut self) -> Result<u8, LengthError> {
+    pub fn u8(&mut self) -> Result<u8, LengthError> {
         Ok(self.array::<1>()?[0])
     }
 
-    pub(crate) fn u16(&mut self) -> Result<u16, LengthError> {
+    pub fn u16(&mut self) -> Result<u16, LengthError> {
         Ok(u16::from_le_bytes(self.array()?))
     }
 
-    pub(crate) fn u32(&mut self) -> Result<u32, LengthError> {
+    pub fn u32(&mut self) -> Result<u32, LengthError> {
         Ok(u32::from_le_bytes(self.array()?))
     }
 
-    pub(crate) fn u64(&mut self) -> Result<u64, LengthError> {
+    pub fn u64(&mut self) -> Result<u64, LengthError> {
         Ok(u64::from_le_bytes(self.array()?))
     }
 
     /// Reads bytes with a one-byte length prefix.
-    pub(crate) fn counted_u8(&mut self) -> Result<&'a [u8], LengthError> {
+    pub fn counted_u8(&mut self) -> Result<&'a [u8], LengthError> {
         self.u8().and_then(|length| self.slice(usize::from(length)))
     }
 
     /// Reads bytes with a two-byte length prefix.
-    pub(crate) fn counted_u16(&mut self) -> Result<&'a [u8], LengthError> {
+    pub fn counted_u16(&mut self) -> Result<&'a [u8], LengthError> {
         self.u16().and_then(|length| self.slice(usize::from(length)))
     }
 
-    pub(crate) const fn remaining(&self) -> usize {
+    pub const fn remaining(&self) -> usize {
         self.0.len()
     }
 
-    pub(crate) const fn is_at_end(&self) -> bool {
+    pub const fn is_at_end(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(crate) const fn rest(self) -> &'a [u8] {
+    pub const fn rest(self) -> &'a [u8] {
         self.0
     }
 
     /// Fails if there are trailing bytes.
-    pub(crate) fn end(self) -> Result<(), LengthError> {
+    pub fn end(self) -> Result<(), LengthError> {
         if self.0.is_empty() { Ok(()) } else { Err(LengthError) }
     }
 }

@@ -1,9 +1,11 @@
-//! Secret bytes: wiped when dropped, never printed, compared in constant time. Also the key derivation that this
-//! crate uses.
+//! Secret bytes: wiped when dropped, never printed, compared in constant time. Also the key derivation that all
+//! formats use.
 
 use hkdf::Hkdf;
 use sha2::Sha384;
 
+/// Defines a type for this many secret bytes.
+#[macro_export]
 macro_rules! secret_bytes {
     ($(#[$doc:meta])* $name:ident, $bytes:literal) => {
         $(#[$doc])*
@@ -32,9 +34,9 @@ macro_rules! secret_bytes {
         }
 
         impl TryFrom<&[u8]> for $name {
-            type Error = crate::secret::WrongLength;
+            type Error = $crate::secret::WrongLength;
             fn try_from(bytes: &[u8]) -> Result<Self, Self::Error> {
-                let wrong = crate::secret::WrongLength { expected: $bytes, got: bytes.len() };
+                let wrong = $crate::secret::WrongLength { expected: $bytes, got: bytes.len() };
                 bytes.try_into().map($name).map_err(|_| wrong)
             }
         }
@@ -53,7 +55,7 @@ macro_rules! secret_bytes {
         }
     };
 }
-pub(crate) use secret_bytes;
+pub use secret_bytes;
 
 /// The input has the wrong length for this secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -66,7 +68,7 @@ pub struct WrongLength {
 /// HKDF-SHA384 (RFC 5869), extract then expand. `info` is the concatenation of its parts.
 ///
 /// The output must be at most 255 × 48 bytes. Every caller uses a constant length within that limit.
-pub(crate) fn derive(salt: &[u8], secret: &[u8], info: &[&[u8]], output: &mut [u8]) {
+pub fn derive(salt: &[u8], secret: &[u8], info: &[&[u8]], output: &mut [u8]) {
     let hkdf = Hkdf::<Sha384>::new(Some(salt), secret);
     #[allow(clippy::expect_used, reason = "every caller asks for a constant length far below 12,240 bytes")]
     hkdf.expand_multi_info(info, output).expect("the output is within the HKDF size limit");

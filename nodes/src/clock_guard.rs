@@ -13,7 +13,7 @@
 use events::limits::LOG_PAUSE_MILLIS;
 use events::time::Timestamp;
 use events::vocabulary::ClockJumpDoubted;
-use nodes_common::clock::Clock;
+use platform::clock::Clock;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -322,7 +322,7 @@ impl ClockGuard {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use nodes_common::fake_clock::FakeClock;
+    use platform::fake_clock::FakeClock;
 
     fn guard(members: usize) -> (Arc<FakeClock>, ClockGuard) {
         let clock = Arc::new(FakeClock::default());

@@ -36,7 +36,7 @@ use events::ids::NodeId;
 use events::limits::LOG_PAUSE_MILLIS;
 use events::vocabulary::Event;
 use futures::future::BoxFuture;
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;

@@ -8,7 +8,7 @@ use crate::telemetry::measures::Measures;
 use crate::telemetry::traced_batches::TracedBatches;
 use events::ids::LogIndex;
 use events::time::Timestamp;
-use nodes_common::clock::Clock;
+use platform::clock::Clock;
 use parking_lot::RwLock;
 pub use projector::StateDigest;
 use projector::{ApplyError, Effect, Outcomes, Projector};

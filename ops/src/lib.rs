@@ -1,12 +1,13 @@
 //! The `muster` program: the commands of operators, factories and developers, and the console.
 //!
 //! ```text
-//!   muster <noun> <verb> ──▶ cli/<noun>.rs ─┬─▶ control        a running node's API, a log on disk, a new cluster's files
-//!                                           ├─▶ provisioning   the factory's files, offline
-//!                                           ├─▶ nodes          muster node
-//!                                           ├─▶ host/          muster cluster install
-//!                                           ├─▶ console/       muster console
-//!                                           └─▶ testbed        muster dev, fleet, redteam and log make
+//!   muster <noun> <verb> ──▶ cli/commands/<noun>.rs ─┬─▶ ops_present    a running cluster's API, and output
+//!                                                    ├─▶ ops_replay     a log on disk
+//!                                                    ├─▶ ops_install    the files of a cluster, and its hosts
+//!                                                    ├─▶ provisioning   the factory's files, offline
+//!                                                    ├─▶ nodes          muster node
+//!                                                    ├─▶ ops_console    muster console
+//!                                                    └─▶ ops_demo       muster dev
 //! ```
 //!
 //! Every command prints text for people, and JSON with `--json`. An error says what to do, and its exit code (see
@@ -15,13 +16,3 @@
 #![warn(clippy::print_stderr, reason = "`output::say` does not panic on a full disk")]
 
 pub mod cli;
-pub mod console;
-pub mod device_list;
-#[cfg(test)]
-mod fixtures;
-mod honest_fleet;
-mod host;
-pub mod ocsf;
-mod rollouts;
-pub mod scenarios;
-pub mod spent;

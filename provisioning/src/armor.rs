@@ -11,8 +11,8 @@
 
 use events::armored::{self, ArmoredError};
 use events::identity::key::{PublicKey, SigningKey};
-use events::trust_bundle;
-use events::update::{OFFER_TEXT_FIRST_LINE, OFFER_TEXT_LABEL};
+use protocol::trust_bundle;
+use protocol::update::{OFFER_TEXT_FIRST_LINE, OFFER_TEXT_LABEL};
 use p384::SecretKey;
 use p384::elliptic_curve::sec1::ToSec1Point;
 use p384::pkcs8::{DecodePrivateKey, DecodePublicKey, EncodePrivateKey, EncodePublicKey, LineEnding};
@@ -195,7 +195,7 @@ mod tests {
         #[test]
         fn a_terminal_parses_the_offer_text_that_provisioning_writes(bytes: Vec<u8>) {
             let text = encode_bytes(Kind::UpdateOffer, "a note", &bytes);
-            prop_assert_eq!(events::update::offer_in_file(text.as_bytes()), Ok(bytes));
+            prop_assert_eq!(protocol::update::offer_in_file(text.as_bytes()), Ok(bytes));
         }
 
         #[test]

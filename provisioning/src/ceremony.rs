@@ -15,7 +15,7 @@ use events::identity::key::{FactoryKey, PublicKey, SigningKey};
 use events::ids::ClusterId;
 use events::json::{self, JsonError};
 use events::keyring::{ClusterPublic, Keyring};
-use events::update::UpdateKey;
+use protocol::update::UpdateKey;
 use rand_core::CryptoRng;
 use std::path::{Path, PathBuf};
 

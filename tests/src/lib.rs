@@ -2,19 +2,16 @@
 //!
 //! The tests do not build the programs. `./ops/test` does so before it runs them.
 
-pub mod auth_callout;
-pub mod bench;
-pub mod generated;
-pub mod regions;
+pub mod attacked;
 pub mod team;
 pub mod wait;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tempfile::TempDir;
-use testbed::dev::DevPlan;
-use testbed::dev::stage::{Stage, set_up};
-use testbed::programs::{Fetch, Programs, find_nats_server};
+use ops_demo::dev::DevPlan;
+use ops_demo::dev::stage::{Stage, set_up};
+use ops_demo::programs::{Fetch, Programs, find_nats_server};
 // Only the container suite needs it, but a dev-dependency cannot be optional.
 #[cfg(feature = "containers")]
 use testcontainers as _;
@@ -52,11 +49,7 @@ pub fn nats_server() -> PathBuf {
 /// If one of them is missing. The message says how to get it.
 #[must_use]
 pub fn programs() -> Programs {
-    let test = std::env::current_exe().unwrap_or_else(|error| panic!("finding this test: {error}"));
-    // Cargo puts the test programs into a subdirectory of the directory with the programs.
-    let muster = test.ancestors().map(|dir| dir.join("muster")).find(|program| program.is_file());
-    let muster = muster.unwrap_or_else(|| panic!("muster is not built; run ./ops/test"));
-    Programs::of(muster, nats_server()).unwrap_or_else(|error| panic!("{error:#}"))
+    Programs::of(tests_lab::built("muster"), nats_server()).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
 /// Starts three nodes, a nats-server, three agents and a fleet, and waits until all terminals are legitimate.

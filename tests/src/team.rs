@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use testbed::children::{Child, spawn};
-use testbed::cluster::members::DevCluster;
-use testbed::cluster::{LocalCluster, LocalPlan, nats};
+use ops_demo::children::{Child, spawn};
+use ops_demo::cluster::members::DevCluster;
+use ops_demo::cluster::{LocalCluster, LocalPlan, nats};
 
 const PATIENCE: Duration = Duration::from_secs(90);
 /// The name of the console's own token.
@@ -73,7 +73,7 @@ impl TeamConsole {
 
     /// As [`TeamConsole::lay_out`], for a cluster that another process has started.
     pub fn lay_out_for(context: &Context, dir: &Path) -> Result<Self> {
-        let (address, dir) = (testbed::ports::free(1)?[0], dir.join("console"));
+        let (address, dir) = (ops_demo::ports::free(1)?[0], dir.join("console"));
         nats::certify(&dir, address, 1)?;
         write_secret(&dir.join("token"), token_of(SERVICE).as_bytes())?;
         Context { token: Some(dir.join("token")), ..context.clone() }.save(&dir.join("context.json"))?;

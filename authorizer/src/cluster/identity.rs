@@ -2,7 +2,7 @@
 
 use nodes_api::authorizer_status::plain_name;
 use nodes_client::files::{read_text, write_secret};
-use nodes_common::entropy::{Entropy as _, OsEntropy};
+use platform::entropy::{Entropy as _, OsEntropy};
 use std::path::Path;
 
 const INSTALLATION_FILE: &str = "installation-id";

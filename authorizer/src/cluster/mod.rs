@@ -16,7 +16,7 @@ use nodes_api::{
 };
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, coded, refusal_of};
-use nodes_common::clock::Clock;
+use platform::clock::Clock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,7 +138,7 @@ pub async fn fetch_unknown_plans(
     config: Config,
     clock: Arc<dyn Clock>,
 ) -> Result<Vec<String>> {
-    let authorizer = Arc::new(Authorizer::new(config, nodes_common::crypto_engine::node_engine()));
+    let authorizer = Arc::new(Authorizer::new(config, platform::crypto_engine::node_engine()));
     let mut follower = Follower::new(api, cluster, authorizer.clone(), clock, None);
     while !authorizer.unknown_plans().is_empty() && !follower.step().await? {}
     Ok(authorizer.unknown_plans())

@@ -14,7 +14,7 @@ use events::identity::key::PublicKey;
 use events::ids::ClusterId;
 use events::license::KeyThumbprint;
 use events::time::Timestamp;
-use events::trust_bundle::SignedBundle;
+use protocol::trust_bundle::SignedBundle;
 use nodes_api::{AuthorizerKey, AuthorizerKeys};
 use serde_json::{Value, json};
 

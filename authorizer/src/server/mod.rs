@@ -23,8 +23,8 @@ use metrics::Metrics;
 use nodes_api::DeviceLimit;
 use nodes_client::Api;
 use nodes_client::context::Context;
-use nodes_common::clock::Clock;
-use nodes_common::span_limiter::SpanLimiter;
+use platform::clock::Clock;
+use platform::span_limiter::SpanLimiter;
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -78,7 +78,7 @@ impl Server {
     pub async fn start(config: Config, context: &Context, clock: Arc<dyn Clock>) -> Result<Self> {
         let (api, cluster, dir, listen) =
             (Api::of(context)?, context.cluster, config.state_dir.clone(), config.listen);
-        let authorizer = Arc::new(Authorizer::new(config, nodes_common::crypto_engine::node_engine()));
+        let authorizer = Arc::new(Authorizer::new(config, platform::crypto_engine::node_engine()));
         let loaded = authorizer.clone();
         let cache = tokio::task::spawn_blocking(move || Cache::open(&dir, cluster, loaded)).await??;
         listener::raise_file_limit();

@@ -1,7 +1,7 @@
 //! Threads that verify the signatures of session requests. They run at a lower priority, so that checks never wait behind them.
 
 use crate::decision::{Authorizer, PendingSession, Refusal, SessionGrant};
-use nodes_common::clock::Clock;
+use platform::clock::Clock;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;

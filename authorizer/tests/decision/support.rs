@@ -63,7 +63,7 @@ impl World {
         let keyring = Keyring::generate(&mut UnwrapErr(getrandom::SysRng), CLUSTER);
         World {
             keyring,
-            engine: nodes_common::crypto_engine::node_engine(),
+            engine: platform::crypto_engine::node_engine(),
             now: Cell::new(Timestamp::from_millis(1_800_000_000_000)),
         }
     }

@@ -14,7 +14,7 @@ use crate::update::{
     Step, Target, UpdateConfig, UpdateEffect, UpdateEvent, UpdateState, Updater, folder, holds, judge, read,
 };
 use events::time::Timestamp;
-use events::update::{SignedOffer, UpdateFailure, UpdateRefusal, offer_in_file};
+use protocol::update::{SignedOffer, UpdateFailure, UpdateRefusal, offer_in_file};
 use serde::Serialize;
 use std::path::Path;
 

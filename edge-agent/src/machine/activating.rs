@@ -16,9 +16,9 @@ use super::phase::Phase;
 use super::plan;
 use super::saved::SavedActivation;
 use super::session;
-use events::envelope::activation::key_set_of;
-use events::envelope::answer::GrantBody;
-use events::envelope::{
+use protocol::envelope::activation::key_set_of;
+use protocol::envelope::answer::GrantBody;
+use protocol::envelope::{
     ActivationBody, Answer, ExporterSecret, PreparedActivation, Ticket, after_activation,
     open_activation_answer, seal_activation,
 };

@@ -8,7 +8,7 @@ use super::exchange::Exchange;
 use super::hello::{Hello, Purpose};
 use super::phase::Phase;
 use super::settings::INTERVAL_MILLIS_MIN;
-use events::envelope::DeviceStatus;
+use protocol::envelope::DeviceStatus;
 use events::vocabulary::challenge::extensions::READS_SERVICE_NOTICES;
 
 /// The pause between two requests is at most this, and at most half the heartbeat interval.

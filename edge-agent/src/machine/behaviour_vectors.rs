@@ -11,7 +11,7 @@
 mod script;
 
 use super::saved::{SavedSession, SavedState};
-use events::envelope::{Directive, HeartbeatStatus, SuiteSet};
+use protocol::envelope::{Directive, HeartbeatStatus, SuiteSet};
 use events::ids::{DeviceId, Epoch, Generation};
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;

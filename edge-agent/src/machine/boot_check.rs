@@ -6,7 +6,7 @@
 
 use super::effects::Standing;
 use super::unread::HardwareSource;
-use events::envelope::TamperReport;
+use protocol::envelope::TamperReport;
 use events::identity::fingerprint::{Component, Fingerprint};
 use events::identity::key::{DeviceKey, PreSharedKey, PublicKey};
 use events::identity::lot::{LotFirmware, TamperKey};

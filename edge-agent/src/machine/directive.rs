@@ -4,7 +4,7 @@
 use super::core::Core;
 use super::effects::AgentEvent;
 use super::now::Now;
-use events::envelope::Directive;
+use protocol::envelope::Directive;
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
 

@@ -2,7 +2,7 @@
 
 use super::UpdateEvent;
 use bytes::Bytes;
-use events::envelope::HeartbeatStatus;
+use protocol::envelope::HeartbeatStatus;
 use events::ids::{BootId, Epoch, Generation, LogIndex, Sequence};
 use events::license::ActivationCode;
 use events::time::Timestamp;

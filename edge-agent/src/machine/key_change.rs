@@ -11,7 +11,7 @@ use super::known_time::KnownTime;
 use super::license;
 use super::saved_keys::{SavedKeys, UNKNOWN_SET};
 use super::settings::CLOCK_SLACK_MILLIS;
-use events::envelope::activation::key_set_of;
+use protocol::envelope::activation::key_set_of;
 use events::identity::key::PublicKey;
 use events::license::token;
 use events::time::Timestamp;

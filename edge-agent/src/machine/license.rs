@@ -5,7 +5,7 @@ use super::core::Core;
 use super::effects::{AgentEvent, Standing};
 use super::now::Now;
 use super::phase::Phase;
-use events::envelope::GrantBody;
+use protocol::envelope::GrantBody;
 use events::identity::key::{PublicKey, Signature};
 use events::ids::AppName;
 use events::license::proof::NONCE_BYTES;

@@ -18,7 +18,7 @@ use super::service::ShownService;
 use super::spool::Spool;
 use events::case_notice::CaseNotice;
 use events::case_number::CaseNumber;
-use events::envelope::SuiteSet;
+use protocol::envelope::SuiteSet;
 use events::identity::key::PublicKey;
 use events::ids::{BootId, DeviceId, Epoch, Generation};
 use events::limits::SPOOL_BODIES_MAX;

@@ -4,9 +4,9 @@ use super::core::{Core, Refusals, World};
 use super::effects::{AgentEvent, SessionOrigin};
 use super::license;
 use super::saved::SavedSession;
-use events::envelope::answer::GrantBody;
-use events::envelope::session::EpochBinding;
-use events::envelope::{ResumptionSecret, SessionKeys, SuiteSet};
+use protocol::envelope::answer::GrantBody;
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::{ResumptionSecret, SessionKeys, SuiteSet};
 use events::ids::DeviceId;
 use events::spread::SPREAD_MILLIS_MAX;
 

@@ -1,6 +1,6 @@
 //! The settings that an operator may change. The defaults suit a fleet of a million terminals.
 
-use events::envelope::SuiteSet;
+use protocol::envelope::SuiteSet;
 use events::identity::key::PublicKey;
 use events::vocabulary::challenge::abilities::{ANSWERS_CHALLENGES, SHOWS_WORDS, SPREADS_LOGINS};
 use events::vocabulary::challenge::extensions::{

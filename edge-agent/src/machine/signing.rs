@@ -11,7 +11,7 @@ use super::exchange::Exchange;
 use super::now::Now;
 use super::phase::Phase;
 use bytes::Bytes;
-use events::envelope::signed_request::{SignedRequest, open_key_refusal, statement};
+use protocol::envelope::signed_request::{SignedRequest, open_key_refusal, statement};
 use events::identity::hardware_key::{HardwareKey, HardwareSignature, MessageDigest, digest_of};
 use events::service::{CustomerAction, ServiceNotice, ServiceReason};
 use events::time::Timestamp;

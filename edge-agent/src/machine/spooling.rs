@@ -10,7 +10,7 @@ use super::now::Now;
 use super::settings::CLOCK_SLACK_MILLIS;
 use super::spool::EVIDENCE;
 use events::time::Timestamp;
-use events::update::with_failure;
+use protocol::update::with_failure;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
 
 /// The interval before the first grant.

@@ -7,7 +7,7 @@ use super::hello::{Hello, Purpose};
 use super::now::Now;
 use super::phase::Phase;
 use super::plan;
-use events::envelope::{Pins, SuiteSet};
+use protocol::envelope::{Pins, SuiteSet};
 use events::identity::key::PublicKey;
 use events::keyring::ClusterPublic;
 use events::license::ActivationCode;

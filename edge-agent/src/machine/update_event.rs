@@ -1,7 +1,7 @@
 //! Software update events, for command output and logs.
 
 use events::ids::RolloutId;
-use events::update::{UpdateFailure, UpdateRefusal};
+use protocol::update::{UpdateFailure, UpdateRefusal};
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(tag = "step", rename_all = "kebab-case")]

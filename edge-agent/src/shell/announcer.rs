@@ -4,7 +4,7 @@ use super::config::Config;
 use crate::hooks::{HookQueue, Notice, Occasion, TerminalStanding};
 use crate::machine::{AgentEvent, Machine, ShownCase};
 use crate::update::{Updater, offer_variables};
-use events::update::Offer;
+use protocol::update::Offer;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
 use fileio::atomic_file::replace_unsynced;
 use std::io;

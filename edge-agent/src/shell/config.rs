@@ -18,7 +18,7 @@ use crate::machine::Settings;
 use crate::net::{NoProxy, Proxy, ProxySetting};
 use crate::platform::Millis;
 use crate::update::UpdateConfig;
-use events::envelope::SuiteSet;
+use protocol::envelope::SuiteSet;
 use events::ids::{GATE, RegionName, SourceName};
 use events::vocabulary::challenge::extensions::READS_TRUST_BUNDLES;
 use events::vocabulary::shared::{ComponentKind, Suite};

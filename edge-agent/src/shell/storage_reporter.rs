@@ -3,8 +3,8 @@
 use super::bus::{Bus, BusError};
 use crate::machine::{BootCheck, RequestId};
 use crate::platform::boot_clock::{Instant, sleep_until};
-use events::envelope::ticket::encode_hello;
-use events::envelope::{Ticket, storage_report};
+use protocol::envelope::ticket::encode_hello;
+use protocol::envelope::{Ticket, storage_report};
 use std::time::Duration;
 
 /// Above the machine's request IDs, and below that of bundle requests.

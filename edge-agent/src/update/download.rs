@@ -14,7 +14,7 @@ use super::pace::{PACE_BYTES_MIN, SpeedMonitor};
 use super::store::{ArtifactFile, Store};
 use crate::platform::boot_clock::{Instant, sleep, sleep_until};
 use crate::platform::entropy::jitter;
-use events::update::{Offer, UpdateFailure};
+use protocol::update::{Offer, UpdateFailure};
 use std::io;
 use std::path::Path;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! none.
 
 use events::ids::RolloutId;
-use events::update::UpdateFailure;
+use protocol::update::UpdateFailure;
 
 /// The first verdict may answer a heartbeat from before the change; the second one cannot.
 const VERDICTS_BETWEEN: u8 = 2;

@@ -1,6 +1,6 @@
 //! The steps of one update, and how the agent evaluates them at startup. Pure.
 
-use events::update::{Offer, SignedOffer, TerminalPlan, UpdateFailure};
+use protocol::update::{Offer, SignedOffer, TerminalPlan, UpdateFailure};
 use serde::{Deserialize, Serialize};
 
 /// How often the hook may start without finishing, because of a power cut or a reboot by the hook itself.
@@ -95,7 +95,7 @@ mod tests {
     use events::identity::key::SigningKey;
     use events::ids::{LotId, RolloutId};
     use events::time::Timestamp;
-    use events::update::UpdateScope;
+    use protocol::update::UpdateScope;
 
     fn job(step: Step) -> Job {
         let offer = Offer {

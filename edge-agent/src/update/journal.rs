@@ -3,9 +3,9 @@
 use super::job::{Job, Source, Step};
 use crate::platform::flash::Flash;
 use crate::platform::state_file::{StateFile, StateFileError, read_only};
-use events::envelope::UpdateReport;
+use protocol::envelope::UpdateReport;
 use events::ids::RolloutId;
-use events::update::{Offer, TerminalPlan, UpdateFailure};
+use protocol::update::{Offer, TerminalPlan, UpdateFailure};
 use postcard::SerializerError;
 use serde::{Deserialize, Serialize};
 use std::convert::Infallible;

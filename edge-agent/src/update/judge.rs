@@ -4,7 +4,7 @@
 use events::identity::key::PublicKey;
 use events::ids::LotId;
 use events::time::Timestamp;
-use events::update::{Offer, OfferError, SignedOffer, UpdateRefusal};
+use protocol::update::{Offer, OfferError, SignedOffer, UpdateRefusal};
 
 /// The terminal's state, against which an offer is checked.
 #[derive(Clone, Debug)]
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
     use events::identity::key::SigningKey;
     use events::ids::RolloutId;
-    use events::update::UpdateScope;
+    use protocol::update::UpdateScope;
 
     const LOT: LotId = LotId::from_bytes([1; 4]);
 

@@ -8,7 +8,7 @@
 //! ```
 
 use crate::platform::boot_clock::Instant;
-use events::update::UpdateFailure;
+use protocol::update::UpdateFailure;
 use std::time::Duration;
 
 /// The maximum number of consecutive attempts, across all URLs, that deliver too few new bytes.

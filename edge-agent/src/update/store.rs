@@ -3,7 +3,7 @@
 
 use super::free_space::{FreeSpace, room_for};
 use super::sink::{Sink, run_blocking};
-use events::update::Offer;
+use protocol::update::Offer;
 use sha2::{Digest, Sha384};
 use std::fs::{self, File};
 use std::io::{self, Read};

@@ -9,7 +9,7 @@
 //! before the offer's digest can be checked. With two, the hook receives only verified bytes.
 
 use super::store::{DIGESTS, PIPE, Store, remove_if_present};
-use events::update::Offer;
+use protocol::update::Offer;
 use rustix::fs::{CWD, Mode, mkfifoat};
 use sha2::{Digest, Sha384};
 use std::io;

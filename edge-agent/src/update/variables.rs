@@ -1,7 +1,7 @@
 //! The environment variables that describe an offer to a hook. Their names are stable.
 
 use data_encoding::HEXLOWER;
-use events::update::Offer;
+use protocol::update::Offer;
 
 /// `running` is the running firmware version.
 #[must_use]

@@ -73,7 +73,7 @@ impl HpkeSecretKey {
 }
 
 /// A received message of PSK mode.
-pub(crate) struct PskMessage<'a> {
+pub struct PskMessage<'a> {
     pub psk: &'a [u8],
     pub psk_id: &'a [u8],
     pub info: &'a [u8],
@@ -83,13 +83,13 @@ pub(crate) struct PskMessage<'a> {
 }
 
 /// A decrypted message.
-pub(crate) struct OpenedPsk {
+pub struct OpenedPsk {
     pub plain: Zeroizing<Vec<u8>>,
     pub exported: Zeroizing<[u8; 48]>,
 }
 
 /// Decrypts a PSK-mode message with the given engine, and exports 48 bytes under `label`.
-pub(crate) fn hpke_open_psk(
+pub fn hpke_open_psk(
     engine: &Arc<dyn P384Engine>,
     key: &HpkeSecretKey,
     message: &PskMessage<'_>,
@@ -112,7 +112,7 @@ pub(crate) fn hpke_open_psk(
 }
 
 impl HpkePublicKey {
-    pub(crate) fn to_hpke(self) -> Result<<DhP384HkdfSha384 as Kem>::PublicKey, HpkeError> {
+    pub fn to_hpke(self) -> Result<<DhP384HkdfSha384 as Kem>::PublicKey, HpkeError> {
         <DhP384HkdfSha384 as Kem>::PublicKey::from_bytes(self.key.as_bytes()).map_err(|_| HpkeError)
     }
 }

@@ -259,7 +259,7 @@ pub(crate) fn hmac_sha384(key: &[u8], parts: &[&[u8]]) -> [u8; 48] {
 }
 
 /// Like [`hmac_sha384`], but returns the MAC object, for constant-time comparison.
-pub(crate) fn hmac_sha384_mac(key: &[u8], parts: &[&[u8]]) -> Hmac<Sha384> {
+pub fn hmac_sha384_mac(key: &[u8], parts: &[&[u8]]) -> Hmac<Sha384> {
     #[allow(clippy::expect_used, reason = "HMAC takes keys of any length")]
     let mut mac = <Hmac<Sha384> as KeyInit>::new_from_slice(key).expect("any key length");
     parts.iter().for_each(|part| mac.update(part));

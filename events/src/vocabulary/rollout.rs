@@ -9,7 +9,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 /// Starts the rollout of a signed offer with a plan. The proposing node verified the signature.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct UpdatePlanned {
-    /// As `events::update::SignedOffer` encodes it.
+    /// As `protocol::update::SignedOffer` encodes it.
     pub offer: Vec<u8>,
     pub rules: RolloutRules,
     pub plan: RolloutPlan,

@@ -22,6 +22,7 @@ impl std::fmt::Debug for Wrapped {
     }
 }
 
+#[macro_export]
 macro_rules! plain_enum {
     ($(#[$doc:meta])* $name:ident { $($(#[$vdoc:meta])* $variant:ident = $number:literal => $text:literal),+ $(,)? }) => {
         $(#[$doc])*
@@ -56,7 +57,7 @@ macro_rules! plain_enum {
         #[cfg(feature = "schema")]
         impl utoipa::PartialSchema for $name {
             fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::schema::Schema> {
-                crate::schema::one_of(&[$($text),+])
+                $crate::schema::one_of(&[$($text),+])
             }
         }
 
@@ -70,7 +71,7 @@ macro_rules! plain_enum {
         }
     };
 }
-pub(crate) use plain_enum;
+pub use plain_enum;
 
 plain_enum! {
     /// Kinds of hardware component, in canonical order.

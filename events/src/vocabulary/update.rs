@@ -8,7 +8,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 /// Starts the phased rollout of a signed offer. The proposing node verified the signature.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct UpdateCreated {
-    /// As `events::update::SignedOffer` encodes it.
+    /// As `protocol::update::SignedOffer` encodes it.
     pub offer: Vec<u8>,
     pub rules: RolloutRules,
     pub by: String,

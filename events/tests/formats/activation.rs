@@ -1,8 +1,8 @@
 //! Activation from encryption to verification, and what each check rejects (protocol.md rules 1, 15, 16, 17).
 
-use events::envelope::session::EpochBinding;
-use events::envelope::ticket::TicketError;
-use events::envelope::*;
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::ticket::TicketError;
+use protocol::envelope::*;
 use events::identity::key::{DeviceSeed, PublicKey};
 use events::ids::{BootId, ClusterId, Epoch, Generation, RecordDigest};
 use events::keyring::Keyring;

@@ -1,9 +1,9 @@
 //! Test vectors of hardware keys: `vectors/hardware_key.json`. They wrap requests of `vectors/envelope.json`.
 
 use data_encoding::HEXLOWER;
-use events::envelope::Refusal;
-use events::envelope::refusal::append_proof;
-use events::envelope::signed_request::{SignedRequest, encode_key_refusal, statement};
+use protocol::envelope::Refusal;
+use protocol::envelope::refusal::append_proof;
+use protocol::envelope::signed_request::{SignedRequest, encode_key_refusal, statement};
 use events::identity::hardware_key::{SoftwareKey, digest_of};
 use events::identity::key::PreSharedKey;
 use events::license::ProofStatement;

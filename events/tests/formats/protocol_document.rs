@@ -3,8 +3,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "a test that reads sources; the library touches no file")]
 
-use events::envelope::header::DownHeader;
-use events::envelope::{
+use protocol::envelope::header::DownHeader;
+use protocol::envelope::{
     Header, HeartbeatStatus, MessageKind, Refusal, Ticket, activation, heartbeat, resume, tamper, ticket,
     verdict,
 };
@@ -13,7 +13,7 @@ use events::identity::otp::{OtpProfile, RECORD_BYTES, SLOT_BYTES};
 use events::ids::DeviceId;
 use events::license::LicenseRefusal;
 use events::limits;
-use events::update::{REQUEST_BYTES, UpdateFailure, UpdateRefusal};
+use protocol::update::{REQUEST_BYTES, UpdateFailure, UpdateRefusal};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use events::vocabulary::shared::{ComponentKind, Factor, Legitimacy, OperationKind, Suite};

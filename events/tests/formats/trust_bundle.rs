@@ -1,13 +1,13 @@
 //! Trust bundles, and their test vectors: `vectors/trust_bundle.json`.
 
 use data_encoding::HEXLOWER;
-use events::envelope::{HeartbeatStatus, Pins, RequestDigest, ResumptionSecret, VerdictBody, VerdictTrailer};
+use protocol::envelope::{HeartbeatStatus, Pins, RequestDigest, ResumptionSecret, VerdictBody, VerdictTrailer};
 use events::identity::key::SigningKey;
 use events::ids::{ClusterId, DeviceId, Epoch};
 use events::keyring::{ClusterPublic, HpkePublicKey};
 use events::service::ServiceNotice;
 use events::time::Timestamp;
-use events::trust_bundle::{
+use protocol::trust_bundle::{
     BundleError, RegionEndpoints, SignedBundle, TrustBundle, encode_request, encode_response,
 };
 use events::vocabulary::shared::{Factors, Legitimacy, Suite};

@@ -7,7 +7,7 @@ use data_encoding::HEXLOWER;
 use events::identity::key::SigningKey;
 use events::ids::{DeviceId, LotId, RecordDigest, RolloutId};
 use events::time::Timestamp;
-use events::update::{Offer, SignedOffer, UpdateAnswer, UpdateRequest, UpdateScope, cohort};
+use protocol::update::{Offer, SignedOffer, UpdateAnswer, UpdateRequest, UpdateScope, cohort};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha384};
 

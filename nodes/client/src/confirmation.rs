@@ -9,7 +9,7 @@ use crate::stderr::say;
 use anyhow::Result;
 use bytes::Bytes;
 use nodes_api::{CONFIRMED_HEADER, DRY_RUN, LIST_HEADER, Refusal};
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use projector::view::{BulkChangeView, Impact};
 use reqwest::{RequestBuilder, StatusCode};
 use serde_json::{Map, Value};

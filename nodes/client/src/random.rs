@@ -1,7 +1,7 @@
 //! Random text for passwords, tokens and idempotency keys.
 
 use data_encoding::HEXLOWER;
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use zeroize::Zeroizing;
 
 /// Random bytes as hexadecimal digits.

@@ -4,7 +4,7 @@ use crate::context::{ClientCertificate, Context};
 use crate::exit::{UNREACHABLE, coded, usage};
 use crate::files::{read_one_secret, read_pem};
 use anyhow::{Context as _, Result};
-use nodes_common::reloadable::Reloadable;
+use platform::reloadable::Reloadable;
 use reqwest::{Certificate, Identity};
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -43,7 +43,7 @@ impl Transport {
             .tls_backend_rustls()
             .tls_certs_only(authorities)
             .https_only(true)
-            .user_agent(nodes_common::USER_AGENT)
+            .user_agent(platform::USER_AGENT)
             .no_proxy()
             .connect_timeout(CONNECT_WITHIN);
         let Some(ClientCertificate { certificate, key }) = &context.client else {

@@ -12,7 +12,7 @@ use events::ids::SourceId;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use nodes_api::health_issues::BAN_UNCONFIRMED;
-use nodes_common::ticks;
+use platform::ticks;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};

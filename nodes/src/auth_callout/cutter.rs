@@ -19,7 +19,7 @@ use crate::shared_projector::SharedProjector;
 use async_nats::{Client, Message};
 use events::ids::{LogIndex, SourceId};
 use futures::StreamExt;
-use nodes_common::shared_keyring::SharedKeyring;
+use platform::shared_keyring::SharedKeyring;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,7 +4,7 @@
 //! FIFO order, every response would arrive just after the server gave up.
 
 use super::counters::CalloutCounters;
-use nodes_common::clock::Clock;
+use platform::clock::Clock;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -87,7 +87,7 @@ impl<T> LoginQueue<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use nodes_common::fake_clock::FakeClock;
+    use platform::fake_clock::FakeClock;
 
     fn waiting() -> (Arc<FakeClock>, LoginQueue<usize>) {
         let clock = Arc::<FakeClock>::default();

@@ -4,7 +4,7 @@ use super::request_history::RequestHistory;
 use bytes::Bytes;
 use events::time::Timestamp;
 use nodes_api::authorizer_status::{AuthorizerStatus, AuthorizerView, RequestMinute, plain_name};
-use nodes_common::clock::{Clock, SystemClock};
+use platform::clock::{Clock, SystemClock};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

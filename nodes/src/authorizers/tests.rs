@@ -1,7 +1,7 @@
 use super::registry::AUTHORIZERS_MAX;
 use super::*;
 use nodes_api::authorizer_status::*;
-use nodes_common::fake_clock::FakeClock;
+use platform::fake_clock::FakeClock;
 use std::sync::Arc;
 
 fn registry() -> (Arc<FakeClock>, AuthorizerRegistry) {

@@ -5,7 +5,7 @@
 
 use crate::config::NatsConfig;
 use crate::tls::{TlsError, provider, roots, roots_of_this_host};
-use nodes_common::reloadable::Reloadable;
+use platform::reloadable::Reloadable;
 use std::io;
 use std::sync::Arc;
 use tokio_rustls::rustls::client::Resumption;

@@ -147,7 +147,7 @@ pub enum NatsLogin {
         seed: Secret,
     },
     /// The nkey user that is derived from a ticket key.
-    Keyring(nodes_common::shared_keyring::SharedKeyring),
+    Keyring(platform::shared_keyring::SharedKeyring),
 }
 
 /// The configuration of the HTTPS API.

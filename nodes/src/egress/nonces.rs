@@ -1,6 +1,6 @@
 //! Random nonces, fetched from the entropy source in blocks, so that a burst of verdicts costs one system call.
 
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use std::sync::Arc;
 
 const NONCE_BYTES: usize = 12;
@@ -37,7 +37,7 @@ impl Nonces {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use nodes_common::entropy::OsEntropy;
+    use platform::entropy::OsEntropy;
     use std::collections::BTreeSet;
 
     #[test]

@@ -1,7 +1,7 @@
 //! Unencrypted rejections. There is one fixed text per reason, so that a rejection reveals nothing else.
 
 use bytes::Bytes;
-use events::envelope::Refusal;
+use protocol::envelope::Refusal;
 use events::vocabulary::rejection::RejectionReason;
 use std::sync::LazyLock;
 

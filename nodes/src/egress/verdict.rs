@@ -1,6 +1,6 @@
 //! Turns the projector's outcome of a heartbeat into the verdict of the protocol.
 
-use events::envelope::{Directive, HeartbeatStatus, VerdictBody};
+use protocol::envelope::{Directive, HeartbeatStatus, VerdictBody};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::shared::{Factors, Legitimacy};

@@ -16,7 +16,7 @@ use crate::supervisor::Supervisor;
 use events::ids::{LogIndex, NodeId};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use nodes_common::clock::Clock;
+use platform::clock::Clock;
 use parking_lot::Mutex;
 use projector::outcome::Outcomes;
 use std::sync::Arc;
@@ -251,7 +251,7 @@ mod tests {
         let (propose, proposals) = mpsc::unbounded_channel();
         let (settle, decided) = mpsc::unbounded_channel();
         let batcher = Batcher::new(QueueLimits::within_batch(100));
-        let clock = Arc::new(nodes_common::clock::SystemClock::new());
+        let clock = Arc::new(platform::clock::SystemClock::new());
         let log =
             LogAccess { propose: Arc::new(ManualLog(propose)), clock, node: 7, boots: [96, 97, 98, 99] };
         let supervisor = Supervisor::default();

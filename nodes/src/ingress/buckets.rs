@@ -6,7 +6,7 @@
 //! - When a map is full, further keys share one bucket: they are throttled, but neither unlimited nor locked out.
 
 use events::ids::Slot;
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -163,7 +163,7 @@ impl PairBuckets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use nodes_common::entropy::OsEntropy;
+    use platform::entropy::OsEntropy;
     use proptest::prelude::*;
 
     const RATE: Rate = Rate { burst: 3, every_millis: 1_000 };

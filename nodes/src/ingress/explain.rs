@@ -9,7 +9,7 @@ use super::context::IngressContext;
 use super::inbound_message::{MessageRefusal, RefusedMessage};
 use crate::bus::subject::{Sender, UpKind};
 use crate::bus::{Outgoing, Subject};
-use events::envelope::{Header, MessageKind, ReceivedActivation, ReceivedResume, Ticket};
+use protocol::envelope::{Header, MessageKind, ReceivedActivation, ReceivedResume, Ticket};
 use events::ids::DeviceId;
 use events::vocabulary::rejection::RejectionReason;
 use serde_json::json;

@@ -2,8 +2,8 @@
 
 use super::context::IngressContext;
 use crate::egress::verdict::interval_millis;
-use events::envelope::GrantBody;
-use events::envelope::SuiteSet;
+use protocol::envelope::GrantBody;
+use protocol::envelope::SuiteSet;
 use events::identity::key::PublicKey;
 use events::ids::{BootId, CodeDigest, DeviceId, Epoch};
 use events::license::token::{Claims, KeyThumbprint, issue_with};

@@ -28,7 +28,7 @@ use crate::bus::Outgoing;
 use crate::egress::Sealer;
 use decision::{BatchPlacement, Decision, decide};
 use events::batch::EncodedEvent;
-use events::envelope::{Header, MessageKind, ResumptionSecret, SessionKeys, VerdictBody, VerdictTrailer};
+use protocol::envelope::{Header, MessageKind, ResumptionSecret, SessionKeys, VerdictBody, VerdictTrailer};
 use events::ids::{DeviceId, Epoch, Generation, LogIndex, Sequence, Slot};
 use events::limits::SPOOL_BODIES_MAX;
 use events::vocabulary::rejection::RejectionReason;

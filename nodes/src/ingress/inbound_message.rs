@@ -5,7 +5,7 @@ use super::trace::Trace;
 use crate::bus::subject::{ReplyInbox, Sender, UpKind, UpSubject, source_of, terminal_of};
 use crate::bus::{Message, Subject};
 use bytes::Bytes;
-use events::envelope::signed_request::SignedRequest;
+use protocol::envelope::signed_request::SignedRequest;
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{DeviceId, SourceId};
 use events::limits::MESSAGE_BYTES_MAX;

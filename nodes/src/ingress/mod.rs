@@ -88,9 +88,9 @@ use events::spread::LOGINS_PER_SECOND;
 use in_progress::RequestsInProgress;
 use inbound_message::InboundMessage;
 use intake::{Intake, Signals};
-use nodes_common::clock::Clock;
-use nodes_common::entropy::Entropy;
-use nodes_common::shared_keyring::SharedKeyring;
+use platform::clock::Clock;
+use platform::entropy::Entropy;
+use platform::shared_keyring::SharedKeyring;
 use parking::WaitCondition;
 use parking_lot::Mutex;
 use pool::Pool;
@@ -333,7 +333,7 @@ fn make_context(parts: IngressParts, outbox: Outbox, pool: Pool) -> Arc<IngressC
         entropy,
         outbox,
         batcher: Batcher::new(QueueLimits::within_batch(limits.queue_messages)),
-        engine: nodes_common::crypto_engine::node_engine(),
+        engine: platform::crypto_engine::node_engine(),
         pool,
         counters: Counters::default(),
     })

@@ -1,6 +1,6 @@
 //! Remembers a value for each of the last messages, by the digest of its bytes.
 
-use events::envelope::RequestDigest;
+use protocol::envelope::RequestDigest;
 use std::collections::{HashMap, VecDeque};
 
 /// At most `max` values; the oldest is forgotten first.

@@ -7,7 +7,7 @@
 //! guessing cannot evict active sessions; a slot belongs to one device forever and an epoch's secret never changes, so
 //! the cache is never stale.
 
-use events::envelope::SessionKeys;
+use protocol::envelope::SessionKeys;
 use events::ids::{DeviceId, Epoch, Slot};
 use std::collections::HashMap;
 
@@ -111,7 +111,7 @@ impl TwoGenerations {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use events::envelope::ResumptionSecret;
+    use protocol::envelope::ResumptionSecret;
     use events::vocabulary::shared::Suite;
 
     fn a_session(number: u32) -> Session {

@@ -1,7 +1,7 @@
 //! Computes, for each region, the window over which its terminals should spread their logins. Grants include it.
 
 use super::context::IngressContext;
-use events::envelope::SuiteSet;
+use protocol::envelope::SuiteSet;
 use events::ids::SourceId;
 use events::spread::spread_millis;
 use events::vocabulary::challenge::abilities::SPREADS_LOGINS;

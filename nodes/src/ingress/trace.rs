@@ -10,7 +10,7 @@
 use super::context::IngressContext;
 use crate::bus::subject::{Sender, UpKind};
 use crate::telemetry::trace::continue_from;
-use events::envelope::Answer;
+use protocol::envelope::Answer;
 use events::ids::Slot;
 use events::service::ServiceReason;
 use events::vocabulary::rejection::RejectionReason;

@@ -2,7 +2,7 @@
 
 use super::context::IngressContext;
 use super::verified_heartbeat::VerifiedHeartbeat;
-use events::envelope::{Directive, VerdictBody, VerdictTrailer};
+use protocol::envelope::{Directive, VerdictBody, VerdictTrailer};
 use events::ids::Slot;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::{Factors, Legitimacy, OperationKind};

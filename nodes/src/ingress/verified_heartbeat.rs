@@ -6,7 +6,7 @@ use super::sessions::Session;
 use crate::bus::Outgoing;
 use crate::egress::Sealer;
 use events::batch::HeartbeatRow;
-use events::envelope::{Header, RequestDigest, VerdictBody, VerdictTrailer};
+use protocol::envelope::{Header, RequestDigest, VerdictBody, VerdictTrailer};
 use events::ids::{Epoch, Sequence, Slot};
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::{Event, HeartbeatObserved, SpoolDrained};

@@ -12,7 +12,7 @@ use crate::shared_projector::SharedProjector;
 use events::ids::ClusterId;
 use events::log::checkpoint::Checkpoint;
 use events::vocabulary::CheckpointSigned;
-use nodes_common::shared_keyring::SharedKeyring;
+use platform::shared_keyring::SharedKeyring;
 use projector::view::CheckpointView;
 use projector::{Decline, Outcome, Projector};
 use std::sync::Arc;

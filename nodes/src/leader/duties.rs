@@ -20,7 +20,7 @@ use events::vocabulary::{
     ClockJumpDoubted, ClusterCreated, Event, KeyringChanged, OperationOrdered, SegmentBoundary, SourceBanned,
     Tick,
 };
-use nodes_common::ticks;
+use platform::ticks;
 use projector::{Effect, Projector, WantBan, WantOperation};
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,7 +10,7 @@ use crate::shared_projector::SharedProjector;
 use events::ids::{Generation, LogIndex, NodeId};
 use events::log::takeover::{Branch, Takeover};
 use events::vocabulary::{ClusterCreated, Event, MemberAdded, MemberPlace, MemberRemoved, UpdatePaused};
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use nodes_storage::backup::{LineageScan, RESTORED_FILE, RestoreNote, generation_at};
 use nodes_storage::disk::Disk;
 use nodes_storage::json_file;

@@ -14,7 +14,7 @@ use events::ids::{ClusterId, NodeId};
 use events::keyring::rotation::KeyList;
 use events::log::checkpoint::CheckpointError;
 use events::log::checkpoint_keys::CheckpointKeys;
-use nodes_common::shared_keyring::SharedKeyring;
+use platform::shared_keyring::SharedKeyring;
 use projector::view::CheckpointView;
 use std::sync::Arc;
 use std::time::Duration;

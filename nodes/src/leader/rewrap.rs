@@ -10,8 +10,8 @@ use events::keyring::Purpose;
 use events::vocabulary::SecretsRewrapped;
 use events::vocabulary::provisioning::{RewrappedDevice, RewrappedLot};
 use events::vocabulary::shared::Wrapped;
-use nodes_common::entropy::{Entropy, EntropyRng};
-use nodes_common::shared_keyring::SharedKeyring;
+use platform::entropy::{Entropy, EntropyRng};
+use platform::shared_keyring::SharedKeyring;
 use std::sync::Arc;
 use std::time::Duration;
 

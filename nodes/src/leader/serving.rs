@@ -13,7 +13,7 @@ use crate::shared_projector::SharedProjector;
 use events::ids::LogIndex;
 use events::keyring::rotation::KeyList;
 use events::keyring::{KeyNumbers, Keyring};
-use nodes_common::shared_keyring::SharedKeyring;
+use platform::shared_keyring::SharedKeyring;
 use nodes_storage::disk_space::DiskSpace;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};

@@ -4,7 +4,7 @@ use super::core::Core;
 use crate::api::ApiDeps;
 use crate::bus::BusHealth;
 use crate::config::NodeConfig;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use std::sync::Arc;
 use tokio::sync::watch;
 

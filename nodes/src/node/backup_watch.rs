@@ -5,7 +5,7 @@ use crate::config::NodeConfig;
 use crate::telemetry::measures::Measures;
 use events::span::in_words;
 use nodes_api::health_issues::{BACKUP_OLD, UPLOADS_STOPPED};
-use nodes_common::clock::Clock;
+use platform::clock::Clock;
 use nodes_storage::backup::{Destinations, LastBackup};
 use nodes_storage::disk::Disk;
 use std::sync::Arc;

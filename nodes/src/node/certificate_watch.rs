@@ -10,7 +10,7 @@ use nodes_api::InstalledCertificates;
 use nodes_api::health_issues::{
     CERTIFICATE_ENDS, CERTIFICATE_ENDS_SOON, OPERATOR_CERTIFICATE_ENDS, OPERATOR_CERTIFICATE_ENDS_SOON,
 };
-use nodes_common::clock::Clock;
+use platform::clock::Clock;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;

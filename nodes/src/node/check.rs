@@ -9,7 +9,7 @@ use crate::peers::Roster;
 use crate::peers::roster::Member;
 use crate::peers::tls::{PeerTls, check_member};
 use crate::webhooks::Receiver;
-use nodes_common::shared_keyring::SharedKeyring;
+use platform::shared_keyring::SharedKeyring;
 use nodes_storage::backup::RESTORING_FILE;
 use nodes_storage::config::RetentionConfig;
 use nodes_storage::disk::{Disk, OsDisk};

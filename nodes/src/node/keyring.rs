@@ -13,8 +13,8 @@ use super::NodeError;
 use crate::config::NodeConfig;
 use events::keyring::Keyring;
 use events::log::keys::SegmentKeys;
-use nodes_common::keyring_store::{self, ReadError};
-use nodes_common::shared_keyring::SharedKeyring;
+use platform::keyring_store::{self, ReadError};
+use platform::shared_keyring::SharedKeyring;
 
 /// The keyring of a starting node.
 #[derive(Clone)]

@@ -5,7 +5,7 @@ use crate::bus::{HISTORY_SUBJECT, ServerLink};
 use crate::health_board::HealthBoard;
 use futures::future::join_all;
 use nodes_api::health_issues::NATS_SERVER_ISOLATED;
-use nodes_common::ticks;
+use platform::ticks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;

@@ -26,7 +26,7 @@ use crate::webhooks::Cursors;
 use bytes::Bytes;
 use events::ids::{LogIndex, NodeId};
 use futures::future::BoxFuture;
-use nodes_common::clock::Clock;
+use platform::clock::Clock;
 use nodes_storage::disk_space::DiskSpace;
 use nodes_storage::log::DurableLog;
 use nodes_storage::node_history::NodeHistory;

@@ -11,7 +11,7 @@ use crate::config::NodeConfig;
 use crate::peers::{PeerAddress, PeerTransport};
 use crate::raft::machine::Machine;
 use crate::raft::snapshot::{Snapshot, of_state};
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use nodes_storage::SNAPSHOT_FOLDER;
 use nodes_storage::error::StorageError;
 use nodes_storage::gaps::GapTracker;

@@ -11,7 +11,7 @@ use super::peer_ranking::PeerRanking;
 use super::ranges;
 use crate::peers::{PeerTransport, Roster};
 use events::ids::LogIndex;
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use nodes_storage::disk_space::DiskSpace;
 use nodes_storage::error::Corruption;
 use nodes_storage::log::DurableLog;

@@ -4,7 +4,7 @@ use super::blocking::{at_leisure, blocking};
 use crate::shared_projector::SharedProjector;
 use events::ids::{Generation, LogIndex};
 use events::log::merkle::Frontier;
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use nodes_storage::disk_space::DiskSpace;
 use nodes_storage::error::StorageError;
 use nodes_storage::log::DurableLog;

@@ -3,8 +3,8 @@
 use super::{PeerAddress, PeerReply, PeerRequest, PeerStatus, PeerTransport, Roster};
 use crate::supervisor::Supervisor;
 use events::ids::NodeId;
-use nodes_common::clock::Clock;
-use nodes_common::ticks;
+use platform::clock::Clock;
+use platform::ticks;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;

@@ -11,7 +11,7 @@
 
 use super::MusterRaft;
 use events::ids::{LogIndex, NodeId};
-use nodes_common::ticks;
+use platform::ticks;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@
 
 use super::MusterRaft;
 use events::ids::LogIndex;
-use nodes_common::ticks;
+use platform::ticks;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 use super::{TlsError, roots};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Fuse, FusedFuture as _};
-use nodes_common::reloadable::Reloadable;
-use nodes_common::ticks;
+use platform::reloadable::Reloadable;
+use platform::ticks;
 use rustls::RootCertStore;
 use std::io;
 use std::path::PathBuf;

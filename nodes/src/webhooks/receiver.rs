@@ -3,7 +3,7 @@
 use super::retry_after::retry_after;
 use crate::config::{SigningSecret, WebhookConfig};
 use fileio::text_file::read_pem;
-use nodes_common::reloadable::Reloadable;
+use platform::reloadable::Reloadable;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use std::error::Error;
@@ -61,7 +61,7 @@ impl Receiver {
         crate::tls::install_provider();
         let mut http = reqwest::Client::builder()
             .tls_backend_rustls()
-            .user_agent(nodes_common::USER_AGENT)
+            .user_agent(platform::USER_AGENT)
             .timeout(Duration::from_millis(hook.timeout_ms))
             // All addresses of a host share this timeout, so that a dead one does not use all of it.
             .connect_timeout(Duration::from_millis(hook.timeout_ms))

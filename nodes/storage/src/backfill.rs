@@ -16,7 +16,7 @@ use super::writer::Completion;
 use crate::bootstrap::EmptyLogPolicy;
 use events::ids::LogIndex;
 use events::log::record::LogPosition;
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};

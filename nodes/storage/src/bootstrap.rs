@@ -16,7 +16,7 @@ use super::error::StorageError;
 use super::files::{open_if_there, replace_file, sync_dir};
 use super::segment_file::read_range;
 use events::ids::{ClusterId, Generation, NodeId};
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha384};
 use std::io::ErrorKind;

@@ -2,7 +2,7 @@
 //! reports why.
 
 use super::disk::Disk;
-use nodes_common::ticks;
+use platform::ticks;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;

@@ -20,7 +20,7 @@ use events::ids::{ClusterId, LogIndex};
 use events::log::horizon::Horizon;
 use events::log::keys::SegmentKeys;
 use events::log::snapshot::PART_BYTES;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use projector::Projector;
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};

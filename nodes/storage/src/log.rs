@@ -23,7 +23,7 @@ use events::log::frame::frame_length;
 use events::log::hard_state::HardState;
 use events::log::keys::SegmentKeys;
 use events::log::record::{LogPosition, Record, VoteRecord};
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use parking_lot::{Mutex, RwLock};
 use std::io::ErrorKind;
 use std::ops::Range;

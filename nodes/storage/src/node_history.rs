@@ -2,7 +2,7 @@
 //! them are damaged.
 
 use crate::replay_snapshots::ReplaySnapshots;
-use nodes_common::shared_keyring::SharedKeyring;
+use platform::shared_keyring::SharedKeyring;
 
 use super::disk::Disk;
 use super::error::StorageError;

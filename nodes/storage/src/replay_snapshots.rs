@@ -35,7 +35,7 @@ use events::log::keys::SegmentKeys;
 use events::log::leaf::entry_leaf_hash;
 use events::log::merkle::{Frontier, TreeHash};
 use events::time::Timestamp;
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use projector::{Projector, SNAPSHOT_LEVEL_BYTES, SNAPSHOT_LEVELS, SnapshotError, snapshot_level};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};

@@ -32,7 +32,7 @@ use events::log::frame::FramePosition;
 use events::log::hard_state::HardState;
 use events::log::keys::{SALT_BYTES, SegmentKeys};
 use events::log::segment::{SegmentHeader, SegmentIdentity};
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use overlay_disk::OverlayDisk;
 use pieces::{Hole, Piece};
 use std::path::{Path, PathBuf};

@@ -18,7 +18,7 @@ use events::log::keys::SALT_BYTES;
 use events::log::record::{EntryBody, Record};
 use events::log::segment::{HEADER_BYTES, SegmentHeader, SegmentIdentity};
 use events::vocabulary::SegmentBoundary;
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 

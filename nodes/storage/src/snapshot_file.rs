@@ -21,7 +21,7 @@ use events::log::snapshot::{
     PART_BYTES, PART_OVERHEAD_BYTES, SNAPSHOT_HEADER_BYTES, SealedSnapshotHeader, SnapshotCipher,
     SnapshotHeader,
 };
-use nodes_common::entropy::{Entropy, OsEntropy};
+use platform::entropy::{Entropy, OsEntropy};
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};

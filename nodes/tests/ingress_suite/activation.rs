@@ -2,7 +2,7 @@
 
 use crate::terminal::digests;
 use crate::world::{World, answered, limits, reason, rng, source_id};
-use events::envelope::{ActivationBody, Answer, SuiteSet, Ticket, seal_activation};
+use protocol::envelope::{ActivationBody, Answer, SuiteSet, Ticket, seal_activation};
 use events::ids::{Epoch, Generation};
 use events::keyring::TicketKey;
 use events::license::code::ActivationCode;
@@ -45,7 +45,7 @@ async fn the_log_keeps_what_a_third_party_needs_to_check_the_signature() {
     });
     let activated = activated.unwrap();
     let signature = activated.signature.as_slice().try_into().unwrap();
-    let signed = events::envelope::activation::signed(&activated.transcript);
+    let signed = protocol::envelope::activation::signed(&activated.transcript);
     terminal.seed.device_key().public().verify(&signed, &signature).unwrap();
 }
 
@@ -75,7 +75,7 @@ async fn a_repeated_answered_activation_costs_no_p384_no_log_entry_and_no_rate_l
     for _ in 0..30 {
         let message = prepared.message.clone();
         let answer = world.ask(UpKind::Activation, "thief", &terminal.name(), message).await;
-        refused += u64::from(answer.len() == events::envelope::Refusal::BYTES);
+        refused += u64::from(answer.len() == protocol::envelope::Refusal::BYTES);
     }
     assert_eq!(refused, 30 - 8, "the thief spends its own tokens");
     world.until_refused("thief", RejectionReason::RateExceeded, refused).await;
@@ -86,7 +86,7 @@ async fn a_repeated_answered_activation_costs_no_p384_no_log_entry_and_no_rate_l
         let name = terminal.name();
         let answer = world.ask_node(1, UpKind::Activation, &terminal.source, &name, message).await;
         let opened =
-            events::envelope::open_activation_answer(&prepared.exporter, &prepared.message, &answer).unwrap();
+            protocol::envelope::open_activation_answer(&prepared.exporter, &prepared.message, &answer).unwrap();
         let Answer::Granted(again) = opened.1 else { panic!("{opened:?}") };
         assert_eq!((again.epoch, again.server_nonce), (grant.epoch, grant.server_nonce));
     }
@@ -116,7 +116,7 @@ async fn duplicate_activations_in_flight_are_decrypted_once_and_all_answered_reg
     world.log.hold(false);
     for (message, inbox) in messages.into_iter().zip(&mut inboxes) {
         let sealed = answered(inbox).await;
-        let answer = events::envelope::open_activation_answer(&prepared.exporter, message, &sealed).unwrap();
+        let answer = protocol::envelope::open_activation_answer(&prepared.exporter, message, &sealed).unwrap();
         assert!(matches!(answer.1, Answer::Granted(_)), "{answer:?}");
     }
     assert_eq!(world.nodes[0].ingress.counters().p384, 2, "one to open, one to sign");
@@ -231,7 +231,7 @@ async fn guessing_codes_raises_the_flag_and_hits_the_device_rate_limit() {
         let prepared = terminal.seal_activation(&world, &ticket, &body);
         let message = prepared.message.clone();
         let answer = world.ask(UpKind::Activation, &terminal.source, &terminal.name(), message).await;
-        limited += usize::from(answer.len() == events::envelope::Refusal::BYTES);
+        limited += usize::from(answer.len() == protocol::envelope::Refusal::BYTES);
     }
     assert_eq!(limited, 4, "twelve at once, then no more");
     world.until(0, |fold| fold.flags().any(|flag| flag.kind == FlagKind::CodeBruteforce)).await;
@@ -369,7 +369,7 @@ async fn rule_15_heartbeats_do_not_wait_for_p384_and_a_full_pool_refuses_activat
     let mut unavailable = 0;
     for inbox in &mut inboxes {
         let answer = answered(inbox).await;
-        if answer.len() == events::envelope::Refusal::BYTES {
+        if answer.len() == protocol::envelope::Refusal::BYTES {
             assert_eq!(reason(&answer), RejectionReason::Unavailable);
             unavailable += 1;
         }
@@ -403,7 +403,7 @@ async fn two_activations_that_race_for_one_epoch_are_both_answered() {
     for (prepared, inbox) in prepared.iter().zip(&mut inboxes) {
         let sealed = answered(inbox).await;
         let answer =
-            events::envelope::open_activation_answer(&prepared.exporter, &prepared.message, &sealed).unwrap();
+            protocol::envelope::open_activation_answer(&prepared.exporter, &prepared.message, &sealed).unwrap();
         let Answer::Granted(grant) = answer.1 else { panic!("{answer:?}") };
         epochs.push(grant.epoch);
     }

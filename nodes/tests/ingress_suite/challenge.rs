@@ -2,7 +2,7 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{World, reason};
-use events::envelope::{ActivationBody, Answer, PreparedActivation, SuiteSet, Ticket, VerdictBody};
+use protocol::envelope::{ActivationBody, Answer, PreparedActivation, SuiteSet, Ticket, VerdictBody};
 use events::ids::BootId;
 use events::license::code::ActivationCode;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
@@ -185,7 +185,7 @@ async fn a_replayed_challenge_response_is_no_proof_and_gives_no_session() {
     let thief = pair.world.ask(UpKind::Activation, "thief", &name, prepared.message.clone()).await;
     assert_ne!(
         thief.len(),
-        events::envelope::Refusal::BYTES,
+        protocol::envelope::Refusal::BYTES,
         "the same sealed answer, which only its owner opens"
     );
     pair.honest = pair.terminal.after_activation(&prepared, index, &grant);

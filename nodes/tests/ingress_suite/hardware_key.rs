@@ -2,8 +2,8 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{World, reason};
-use events::envelope::signed_request::{SignedRequest, open_key_refusal, statement};
-use events::envelope::{Answer, open_resume_answer};
+use protocol::envelope::signed_request::{SignedRequest, open_key_refusal, statement};
+use protocol::envelope::{Answer, open_resume_answer};
 use events::identity::hardware_key::{SoftwareKey, digest_of};
 use events::identity::key::PreSharedKey;
 use events::vocabulary::challenge::extensions::READS_SERVICE_NOTICES;
@@ -90,7 +90,7 @@ async fn a_copy_learns_why_it_is_refused_and_uses_up_neither_the_rate_limit_nor_
 async fn a_released_agent_on_a_bound_device_gets_a_refusal_that_it_can_read() {
     let mut world = World::new().await;
     let (mut terminal, live) = bound(&mut world, &SoftwareKey::from_seed(b"chip")).await;
-    terminal.offered = events::envelope::SuiteSet::ALL;
+    terminal.offered = protocol::envelope::SuiteSet::ALL;
     let (_, request) = terminal.seal_resume(&live, &terminal.hello(&world).await, 2);
     assert_eq!(reason(&send(&world, &terminal, &request).await), RejectionReason::Unavailable);
 }

@@ -2,8 +2,8 @@
 
 use crate::terminal::Terminal;
 use crate::world::{HEARTBEAT_MILLIS, World, answered, reason, source_id};
-use events::envelope::HeartbeatStatus;
-use events::envelope::heartbeat::RequestDigest;
+use protocol::envelope::HeartbeatStatus;
+use protocol::envelope::heartbeat::RequestDigest;
 use events::ids::{DeviceId, Epoch};
 use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::rejection::RejectionReason;
@@ -302,7 +302,7 @@ async fn replayed_bytes_use_up_the_response_budget_of_the_replaying_nats_user_an
     let mut refused = 0;
     for _ in 0..60 {
         let answer = world.ask(UpKind::Heartbeat, "thief", &terminal.name(), message.clone()).await;
-        refused += usize::from(answer.len() == events::envelope::Refusal::BYTES);
+        refused += usize::from(answer.len() == protocol::envelope::Refusal::BYTES);
     }
     assert!(refused > 0, "the thief has spent its own");
     let answer = terminal.send_heartbeat(&world, 0, &message).await;

@@ -2,8 +2,8 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{START, World, reason, rng};
-use events::envelope::refusal::split_proof;
-use events::envelope::{
+use protocol::envelope::refusal::split_proof;
+use protocol::envelope::{
     ActivationBody, Answer, GrantBody, Pins, PreparedActivation, RequestDigest, ResumeBody, Ticket,
     seal_resume,
 };
@@ -11,7 +11,7 @@ use events::ids::BootId;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use events::license::token;
-use events::trust_bundle::{encode_request, parse_response};
+use protocol::trust_bundle::{encode_request, parse_response};
 use events::vocabulary::TrustBundlePublished;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::challenge::extensions::{READS_REFUSAL_PROOFS, READS_TRUST_BUNDLES};
@@ -171,7 +171,7 @@ async fn the_pre_shared_key_alone_uses_up_nothing() {
         assert_eq!(reason(&answer), RejectionReason::NotAuthentic);
         let answer = world.ask(UpKind::Activation, "thief", &terminal.name(), replayed.clone()).await;
         let (_, answer) =
-            events::envelope::open_activation_answer(&captured.exporter, &replayed, &answer).unwrap();
+            protocol::envelope::open_activation_answer(&captured.exporter, &replayed, &answer).unwrap();
         assert_eq!(answer, Answer::Refused(RejectionReason::EpochStale));
     }
     rekey(&world, &terminal, &mut live).await;

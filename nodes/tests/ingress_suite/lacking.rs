@@ -2,7 +2,7 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{LOT, World, reason, source_id};
-use events::envelope::{Answer, TamperReport};
+use protocol::envelope::{Answer, TamperReport};
 use events::ids::RecordDigest;
 use events::keyring::rotation::KeyList;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};

@@ -1,7 +1,7 @@
 //! Tests that a lagging node waits to catch up before it counts a refusal (protocol.md rule 9).
 
 use crate::world::{HEARTBEAT_MILLIS, World, answered, reason};
-use events::envelope::{Answer, HeartbeatStatus, open_activation_answer};
+use protocol::envelope::{Answer, HeartbeatStatus, open_activation_answer};
 use events::ids::Generation;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{ClusterCreated, RejectionSummary};
@@ -55,7 +55,7 @@ async fn rule_9_a_resume_of_an_epoch_that_a_node_has_not_applied_waits_for_it() 
             Ok(()) = committed.changed() => world.log.catch_up(),
         }
     };
-    let answer = events::envelope::open_resume_answer(&live.secret, &head, &message, &answer);
+    let answer = protocol::envelope::open_resume_answer(&live.secret, &head, &message, &answer);
     assert!(answer.is_ok(), "granted or refused inside the seal, not counted as a forgery");
 }
 
@@ -72,7 +72,7 @@ async fn rule_9_a_device_that_a_node_has_not_imported_yet_waits() {
     until_parked(&world, 1).await;
     world.log.catch_up();
     let answer = answered(&mut inbox).await;
-    assert_ne!(answer.len(), events::envelope::Refusal::BYTES, "refused inside the seal: it was opened");
+    assert_ne!(answer.len(), protocol::envelope::Refusal::BYTES, "refused inside the seal: it was opened");
 }
 
 #[tokio::test]

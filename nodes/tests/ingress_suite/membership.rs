@@ -1,8 +1,8 @@
 //! When a node is in the queue group, and how it leaves.
 
 use crate::world::{TOO_LONG, World};
-use events::envelope::HeartbeatStatus;
-use events::envelope::heartbeat::RequestDigest;
+use protocol::envelope::HeartbeatStatus;
+use protocol::envelope::heartbeat::RequestDigest;
 use nodes::bus::subject::UpKind;
 use nodes::bus::{BusHealth, QUEUE_GROUP};
 use tokio::time::timeout;

@@ -5,8 +5,8 @@
 
 use crate::terminal::Terminal;
 use crate::world::{TOO_LONG, World, limits, source_id};
-use events::envelope::Ticket;
-use events::envelope::ticket::encode_hello;
+use protocol::envelope::Ticket;
+use protocol::envelope::ticket::encode_hello;
 use events::ids::Generation;
 use futures::StreamExt;
 use nodes::bus::{Bus, BusError, BusHealth, NatsBus, NatsOptions};

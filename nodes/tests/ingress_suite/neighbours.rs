@@ -1,7 +1,7 @@
 //! Tests that abuse by a NATS user affects only that user, not one with the same name in another region.
 
 use crate::world::{World, answered, limits, reason};
-use events::envelope::Refusal;
+use protocol::envelope::Refusal;
 use events::vocabulary::LicenseSuspended;
 use events::vocabulary::rejection::RejectionReason;
 use nodes::bus::subject::UpKind;

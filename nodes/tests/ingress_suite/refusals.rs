@@ -2,10 +2,10 @@
 //! terminals.
 
 use crate::world::{World, reason, source_id};
-use events::envelope::{Refusal, TamperReport};
+use protocol::envelope::{Refusal, TamperReport};
 use events::ids::{DeviceId, Epoch, RecordDigest};
 use events::limits::MESSAGE_BYTES_MAX;
-use events::update::UpdateRequest;
+use protocol::update::UpdateRequest;
 use events::vocabulary::Event;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use nodes::bus::Message;
@@ -22,7 +22,7 @@ async fn garbage_truncated_oversized_and_wrong_versions_are_refused_on_every_sub
     terminal.beat(&world, &mut live).await;
     let ticket = terminal.hello(&world).await;
     let honest = |kind| match kind {
-        UpKind::Hello => events::envelope::ticket::encode_hello(terminal.id),
+        UpKind::Hello => protocol::envelope::ticket::encode_hello(terminal.id),
         UpKind::Activation => {
             terminal.seal_activation(&world, &ticket, &terminal.activation_body(None)).message
         }
@@ -117,7 +117,7 @@ async fn rule_13_a_node_publishes_only_under_the_devices_inbox() {
     let terminal = world.burn();
     let other = DeviceId::from_bytes([9; 16]);
     let mut everything = world.nodes[0].bus.listen(">");
-    let hello = events::envelope::ticket::encode_hello(terminal.id);
+    let hello = protocol::envelope::ticket::encode_hello(terminal.id);
     let subject = format!("muster.v1.eu.up.puppeteer.{}.hello", terminal.id);
     for reply in [
         format!("_INBOX_{other}.1"),

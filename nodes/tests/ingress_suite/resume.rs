@@ -1,7 +1,7 @@
 //! Tests session resumption and the key ratchet through the bus.
 
 use crate::world::{World, answered, reason};
-use events::envelope::Answer;
+use protocol::envelope::Answer;
 use events::ids::Epoch;
 use events::vocabulary::Event;
 use events::vocabulary::challenge::abilities::SPREADS_LOGINS;
@@ -75,7 +75,7 @@ async fn rule_5_two_nodes_that_take_one_resume_answer_with_one_epoch() {
     let mut granted = Vec::new();
     for inbox in &mut inboxes {
         let sealed = answered(inbox).await;
-        let answer = events::envelope::open_resume_answer(&live.secret, &head, &message, &sealed).unwrap();
+        let answer = protocol::envelope::open_resume_answer(&live.secret, &head, &message, &sealed).unwrap();
         let (index, Answer::Granted(grant)) = answer else { panic!("{answer:?}") };
         granted.push((index, grant));
     }
@@ -122,13 +122,13 @@ async fn a_replayed_resume_is_charged_to_its_nats_user_and_does_not_block_the_te
     let mut refused = 0;
     for _ in 0..30 {
         let answer = world.ask(UpKind::Resume, "thief", &terminal.name(), captured.clone()).await;
-        refused += u64::from(answer.len() == events::envelope::Refusal::BYTES);
+        refused += u64::from(answer.len() == protocol::envelope::Refusal::BYTES);
     }
     assert_eq!(resumes(&world), 1);
     world.until_refused("thief", RejectionReason::RateExceeded, refused).await;
     assert_eq!(refused, 30 - 1 - 8, "the first, eight repetitions, and no more");
     let own = world.ask(UpKind::Resume, &terminal.source, &terminal.name(), captured.clone()).await;
-    assert_ne!(own.len(), events::envelope::Refusal::BYTES, "the terminal itself is answered all the same");
+    assert_ne!(own.len(), protocol::envelope::Refusal::BYTES, "the terminal itself is answered all the same");
     let mut next = terminal.resume(&world, &live, 2).await;
     terminal.beat(&world, &mut next).await;
 }
@@ -167,7 +167,7 @@ async fn rule_15_resumes_of_one_device_are_limited() {
         let ticket = terminal.hello(&world).await;
         let (_, message) = terminal.seal_resume(&live, &ticket, nonce);
         let answer = world.ask(UpKind::Resume, &terminal.source, &terminal.name(), message).await;
-        limited += usize::from(answer.len() == events::envelope::Refusal::BYTES);
+        limited += usize::from(answer.len() == protocol::envelope::Refusal::BYTES);
     }
     assert_eq!(limited, 8, "twelve at once, then no more");
     assert_eq!(resumes(&world), 12);
@@ -214,7 +214,7 @@ async fn duplicate_resumes_in_flight_are_proposed_once_and_all_answered() {
     world.log.hold(false);
     for inbox in &mut inboxes {
         let sealed = answered(inbox).await;
-        let answer = events::envelope::open_resume_answer(&live.secret, &head, &message, &sealed).unwrap();
+        let answer = protocol::envelope::open_resume_answer(&live.secret, &head, &message, &sealed).unwrap();
         assert!(matches!(answer.1, Answer::Granted(_)), "{answer:?}");
     }
     assert_eq!(resumes(&world), 1);

@@ -2,7 +2,7 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{HEARTBEAT_MILLIS, World, reason};
-use events::envelope::{HeartbeatStatus, RequestDigest};
+use protocol::envelope::{HeartbeatStatus, RequestDigest};
 use events::limits::{SPOOL_BODIES_MAX, SPOOLED_BODIES_MAX};
 use events::time::Timestamp;
 use events::vocabulary::Event;

@@ -1,7 +1,7 @@
 //! Tests tamper reports under a lot key. They are weak evidence, rate-limited, and not counted against a named device.
 
 use crate::world::{LOT, World, reason};
-use events::envelope::TamperReport;
+use protocol::envelope::TamperReport;
 use events::identity::lot::TamperKey;
 use events::ids::{LotId, RecordDigest};
 use events::vocabulary::Event;
@@ -51,7 +51,7 @@ async fn one_nats_user_cannot_fill_the_log_with_many_records() {
     for record in 0..40 {
         let message = report(record, 0).seal(&world.tamper_key);
         let answer = world.ask(UpKind::Tamper, "garage", &LOT.to_string(), message).await;
-        limited += usize::from(answer.len() == events::envelope::Refusal::BYTES);
+        limited += usize::from(answer.len() == protocol::envelope::Refusal::BYTES);
     }
     assert!(limited >= 20, "{limited} of 40 were limited");
     assert_eq!(reports(&world), 40 - limited);

@@ -1,11 +1,11 @@
 //! A test terminal that, like the agent, holds its seed and sends real envelopes.
 
 use crate::world::{LOT, START, STATION, World, rng};
-use events::envelope::heartbeat::{HeartbeatHead, RequestDigest};
-use events::envelope::resume::{ResumeBody, ResumeHead};
-use events::envelope::session::EpochBinding;
-use events::envelope::ticket::encode_hello;
-use events::envelope::{
+use protocol::envelope::heartbeat::{HeartbeatHead, RequestDigest};
+use protocol::envelope::resume::{ResumeBody, ResumeHead};
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::ticket::encode_hello;
+use protocol::envelope::{
     ActivationBody, Answer, GrantBody, PreparedActivation, ResumptionSecret, SessionKeys, SuiteSet, Ticket,
     VerdictBody, after_activation, after_resume, open_activation_answer, open_resume_answer, seal_activation,
     seal_resume,

@@ -3,7 +3,7 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{World, rng};
-use events::envelope::ResumptionSecret;
+use protocol::envelope::ResumptionSecret;
 use events::ids::{BootId, Epoch, Sequence};
 use events::keyring::Purpose;
 use events::vocabulary::shared::Suite;

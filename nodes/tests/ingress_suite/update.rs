@@ -5,7 +5,7 @@ use crate::world::{LOT, World, answered, reason};
 use events::identity::key::SigningKey;
 use events::ids::{DeviceId, LotId, RecordDigest, RolloutId};
 use events::time::Timestamp;
-use events::update::{Offer, UpdateAnswer, UpdateRequest, UpdateScope};
+use protocol::update::{Offer, UpdateAnswer, UpdateRequest, UpdateScope};
 use events::vocabulary::UpdateCreated;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::update::{RolloutPhase, RolloutRules};

@@ -3,7 +3,7 @@
 use crate::terminal::Terminal;
 use bytes::Bytes;
 use events::batch::{Batch, BatchId, access, split_stamp};
-use events::envelope::Refusal;
+use protocol::envelope::Refusal;
 use events::identity::lot::{LotSecret, TamperKey};
 use events::ids::{ClusterId, CodeBatchId, Epoch, Generation, LotId, NodeId, SourceId, StationId};
 use events::keyring::rotation::KeyList;
@@ -23,10 +23,10 @@ use nodes::ingress::testing::LocalLog;
 use nodes::ingress::{Ingress, IngressCounters, IngressDeps, IngressLimits, IngressParts};
 use nodes::shared_projector::SharedProjector;
 use nodes::supervisor::Supervisor;
-use nodes_common::clock::Clock;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
-use nodes_common::fake_clock::FakeClock;
-use nodes_common::shared_keyring::SharedKeyring;
+use platform::clock::Clock;
+use platform::entropy::{EntropyRng, OsEntropy};
+use platform::fake_clock::FakeClock;
+use platform::shared_keyring::SharedKeyring;
 use projector::{Outcome, Projector};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -295,7 +295,7 @@ impl World {
     /// Waits until everything that was sent to a node before is admitted: every burst takes from all kinds.
     pub(crate) async fn admitted(&self, node: usize) {
         let nobody = events::ids::DeviceId::from_bytes([0; 16]);
-        let hello = events::envelope::ticket::encode_hello(nobody);
+        let hello = protocol::envelope::ticket::encode_hello(nobody);
         self.ask_node(node, UpKind::Hello, "barrier", &nobody.to_string(), hello).await;
     }
 

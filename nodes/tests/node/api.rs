@@ -10,7 +10,7 @@ use nodes_api::{
     CodePage, DeviceHistory, DevicePage, Done, ImportReport, IssueCodes, LotPage, OrderAnswer, PlainCode,
     Refusal, RefusalCode, Role, Status,
 };
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use projector::view::BreakerView;
 use reqwest::StatusCode;
 use serde_json::json;

@@ -82,8 +82,8 @@ async fn every_response_matches_the_openapi_document() {
     post("/v1/licenses/{id}/transfer", &format!("/v1/licenses/{license}/transfer"), transfer).await;
     let renew = json!({ "expires": 0, "reason": "paid" });
     post("/v1/licenses/{id}/renew", &format!("/v1/licenses/{license}/renew"), renew).await;
-    let code = events::license::code::ActivationCode::generate(&mut nodes_common::entropy::EntropyRng(
-        &nodes_common::entropy::OsEntropy,
+    let code = events::license::code::ActivationCode::generate(&mut platform::entropy::EntropyRng(
+        &platform::entropy::OsEntropy,
     ));
     let reissue = json!({ "code": code.to_string(), "reason": "lost its state" });
     post("/v1/licenses/{id}/reissue", &format!("/v1/licenses/{license}/reissue"), reissue).await;

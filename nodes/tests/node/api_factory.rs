@@ -9,7 +9,7 @@ use events::vocabulary::license::Plan;
 use nodes_api::{
     Base64, CertifyStation, CreateLot, Done, ImportReport, LotPage, Refusal, RefusalCode, StationAnswer,
 };
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use reqwest::StatusCode;
 use serde_json::json;
 

@@ -12,7 +12,7 @@ use nodes_api::{
     CodeFate, CodeFound, CodesDone, Done, FlagPage, LeaderTransfer, LicensePage, LotPage, OperationPage,
     RefusalCode,
 };
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use reqwest::StatusCode;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};

@@ -12,7 +12,7 @@ use events::log::proof_file::ProofFile;
 use events::vocabulary::{CheckpointSigned, KeyringChanged, LevelRaised};
 use nodes::leader::automation::Automation;
 use nodes_api::{ImportReport, ProofAnswer};
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use serde_json::{Value, json};
 
 /// Changes the node's keyring, and logs that without waiting for the leader to do so.

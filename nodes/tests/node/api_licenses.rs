@@ -10,7 +10,7 @@ use nodes_api::{
     CodeFate, CodeFound, DeviceDetail, DeviceHistory, DevicePage, Done, ImportReport, LicenseDone,
     LicensePage, Refusal, RefusalCode,
 };
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use projector::view::{LicenseMove, LicenseState, LicenseView};
 use reqwest::StatusCode;
 use serde_json::{Value, json};

@@ -9,7 +9,7 @@ use nodes::config::TokenDigest;
 use nodes::raft::leadership::Leadership;
 use nodes_api::roles::Job;
 use nodes_api::{AuditPage, BanPage, Done, TokenList};
-use nodes_common::clock::{Clock, SystemClock};
+use platform::clock::{Clock, SystemClock};
 use serde_json::{Value, json};
 
 pub(crate) fn secret(name: &str) -> String {

@@ -3,8 +3,8 @@
 use events::limits::LOG_PAUSE_MILLIS;
 use events::time::{DAY_MILLIS, HOUR_MILLIS, Timestamp};
 use nodes::clock_guard::ClockGuard;
-use nodes_common::clock::Clock as _;
-use nodes_common::fake_clock::FakeClock;
+use platform::clock::Clock as _;
+use platform::fake_clock::FakeClock;
 use std::sync::Arc;
 
 const LAST_ENTRY: Timestamp = Timestamp::from_millis(1_800_000_000_000);

@@ -9,7 +9,7 @@ use events::keyring::{Keyring, Purpose, UnwrapError};
 use events::log::segment::SealedHeader;
 use events::vocabulary::{Event, LotCreated};
 use nodes::raft::leadership::Leadership;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use nodes_storage::disk::OsDisk;
 use nodes_storage::error::StorageError;
 use nodes_storage::log_reader::{History, LogReader};

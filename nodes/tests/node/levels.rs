@@ -8,7 +8,7 @@ use events::log::record::EntryBody;
 use events::time::Timestamp;
 use events::vocabulary::rejection::{RejectionCount, RejectionReason, RejectionSummary};
 use nodes::applied_tree::split_frontier;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::log_reader::{History, HistoryEntry, LogReader};
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};

@@ -6,7 +6,7 @@ use events::keyring::Keyring;
 use events::log::record::EntryBody;
 use events::log::snapshot::PART_BYTES;
 use events::time::Timestamp;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use nodes_storage::backup::{
     Backup, BackupError, BackupStore, RestorePlan, RestoreRequest, RestoreTarget, TakeOptions, take,
 };

@@ -9,7 +9,7 @@ use crate::support::{
 use events::ids::{ClusterId, Generation};
 use events::log::keys::KeyEncryptionKey;
 use events::log::segment::{HEADER_BYTES, SealedHeader};
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::bootstrap::{BIRTH_FILE, BootstrapFile, EmptyLogPolicy};
 use nodes_storage::error::{CorruptionKind, StorageError};
 use nodes_storage::log::{DurableLog, LogOptions};

@@ -9,7 +9,7 @@ use crate::support::{
 };
 use bytes::Bytes;
 use events::log::record::EntryBody;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::error::{CorruptionKind, StorageError};
 use nodes_storage::node_history::NodeHistory;
 use nodes_storage::repair::{REPAIR_PLAN_FILE, Rebuild, RepairPlan, note_damage, noted};

@@ -6,7 +6,7 @@ use crate::support::mem_disk::{Faults, MemDisk};
 use crate::support::peer::committed;
 use crate::support::{LOG_DIR, all, append_range, at, entry, keys, open_with, segment, vote, wait};
 use events::log::segment::HEADER_BYTES;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::damage_note::DamageNote;
 use nodes_storage::error::StorageError;
 use nodes_storage::log::DurableLog;

@@ -9,7 +9,7 @@ use nodes::raft::refused_snapshot::RefusedSnapshots;
 use nodes::raft::snapshot::SnapshotStore;
 use nodes::shared_projector::SharedProjector;
 use nodes::telemetry::measures::Measures;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::log::DurableLog;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use nodes_storage::view::LogEntry;

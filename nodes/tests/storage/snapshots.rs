@@ -10,7 +10,7 @@ use nodes::raft::inbound::{Inbound, InboundError, Progress};
 use nodes::raft::snapshot::SnapshotStore;
 use nodes::raft::snapshot_bytes::SnapshotBytes;
 use nodes::raft_types::{SnapshotMeta, Vote};
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::error::StorageError;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions, StoredSnapshot};
 use nodes_storage::snapshot_spill::{PIECE_BYTES, TransferName};

@@ -6,7 +6,7 @@ use nodes::raft::log_store::LogStore;
 use nodes::raft_types::{
     EncodedOutcomes, Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig,
 };
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::error::PoisonError;
 use nodes_storage::log::{DurableLog, LogOptions};

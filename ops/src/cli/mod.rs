@@ -20,7 +20,7 @@ use commands::{
     device, find, flag, keys, license, log, lot, manifest, manual, member, node, operation, plan, policy,
     replay, retention, rollout, rule, source, station, status, token, webhook,
 };
-use control::output::name_of;
+use ops_present::output::name_of;
 use nodes_client::exit;
 use nodes_client::stderr::say;
 use nodes_client::unknown_kinds::AnyRefusal;
@@ -152,7 +152,7 @@ enum Command {
     Manual(manual::ManualArguments),
 }
 
-pub use crate::host::node_health::HEALTH_WITHIN;
+pub use ops_install::host::node_health::HEALTH_WITHIN;
 pub use spellings::resolve_alias;
 
 /// How long the process waits at exit for unfinished tasks, such as a node that is still reading its log.
@@ -166,7 +166,7 @@ pub fn command() -> clap::Command {
 
 /// Parses the command line, runs the command, and turns an error into a message and an exit code.
 pub fn run() -> ExitCode {
-    control::output::fit_tables_to_terminal();
+    ops_present::output::fit_tables_to_terminal();
     let code = run_command();
     fileio::log_output::flush();
     code
@@ -188,7 +188,7 @@ fn run_command() -> ExitCode {
         say(&format!("muster: {part}. Items of this kind are not shown; upgrade muster to see them"));
     }
     let Err(error) = done else { return ExitCode::SUCCESS };
-    let code = control::exit_code::code_of(&error);
+    let code = ops_present::exit_code::code_of(&error);
     if !global.json {
         say(&format!("muster: {}", exit::in_words(&error)));
     } else if !exit::is_answered(&error) {

@@ -5,7 +5,7 @@ use crate::author::Author;
 use crate::evidence::signed;
 use crate::story::provisioned;
 use crate::{muster, muster_json, path};
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::node_history::NodeHistory;
 use nodes_storage::retention::{MANIFEST_FILE, Retention};

@@ -9,7 +9,7 @@ use events::log::recent::RecentTree;
 use events::log::record::{EntryBody, LogPosition};
 use events::time::Timestamp;
 use events::vocabulary::{CheckpointSigned, Event};
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use nodes_storage::backfill::BackfillLocation;
 use nodes_storage::bootstrap::EmptyLogPolicy;
 use nodes_storage::disk::OsDisk;

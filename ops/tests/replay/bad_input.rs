@@ -6,7 +6,7 @@ use crate::story::{self, fleet, found};
 use crate::{command, muster, muster_json, path};
 use events::ids::ClusterId;
 use events::keyring::Keyring;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use std::path::Path;
 
 /// Changes one byte.

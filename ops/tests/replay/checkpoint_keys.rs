@@ -6,7 +6,7 @@ use crate::story::found;
 use crate::{command, path};
 use events::keyring::rotation::KeyList;
 use events::vocabulary::{KeyringChanged, LevelRaised};
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 
 #[test]
 fn history_verifies_across_a_rotation_but_a_checkpoint_after_its_keys_retirement_does_not() {

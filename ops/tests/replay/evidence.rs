@@ -10,7 +10,7 @@ use events::log::checkpoint::Checkpoint;
 use events::log::recent::SIZES_KNOWN;
 use events::log::record::EntryBody;
 use events::vocabulary::{CheckpointSigned, Event, OperationOrdered};
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::bootstrap::EmptyLogPolicy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::log::{DurableLog, LogOptions};

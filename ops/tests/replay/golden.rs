@@ -10,7 +10,7 @@ use crate::{muster, muster_json, path};
 use events::identity::key::SigningKey;
 use events::ids::{DeviceId, RolloutId};
 use events::time::Timestamp;
-use events::update::{Offer, UpdateScope};
+use protocol::update::{Offer, UpdateScope};
 use events::vocabulary::provisioning::{RewrappedDevice, RewrappedLot};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason, TamperReason};
 use events::vocabulary::shared::{OperationKind, Wrapped};

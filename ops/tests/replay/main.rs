@@ -38,7 +38,8 @@ struct Ran {
 
 /// A command for the binary, without the environment variables that it would read.
 fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_muster"));
+    let program = if arguments.first() == Some(&"make-log") { "muster-lab" } else { "muster" };
+    let mut command = Command::new(tests_lab::built(program));
     command.args(arguments).env_remove("MUSTER_CONTEXT").env_remove("MUSTER_NODE_CONFIG");
     command
 }

@@ -1,4 +1,4 @@
-//! Tests `muster dev make-log`: it writes what nodes would have written, and leaves no partial output.
+//! Tests `muster-lab make-log`: it writes what nodes would have written, and leaves no partial output.
 
 use crate::{command, muster, muster_json, path};
 use serde_json::Value;
@@ -10,7 +10,7 @@ const DEVICES: &str = "300";
 const HEARTBEATS: &str = "40000";
 
 fn make(out: &Path, more: &[&str]) -> Value {
-    let mut arguments = vec!["log", "make", "--out", path(out), "--batch", "64"];
+    let mut arguments = vec!["make-log", "--out", path(out), "--batch", "64"];
     arguments.extend_from_slice(more);
     muster_json(&arguments)
 }
@@ -125,7 +125,7 @@ fn existing_output_is_never_overwritten() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
     std::fs::create_dir(&out).unwrap();
-    let few = ["log", "make", "--devices", "1", "--heartbeats", "1", "--out", path(&out)];
+    let few = ["make-log", "--devices", "1", "--heartbeats", "1", "--out", path(&out)];
     let ran = muster(&few);
     assert_eq!(ran.code, 2, "{}", ran.stderr);
     assert!(ran.stderr.contains("already exists"), "{}", ran.stderr);
@@ -154,7 +154,7 @@ fn an_impossible_plan_is_refused_before_anything_is_written() {
         (&[&plan[..], &["--interval", "0"]].concat(), "--interval"),
         (&[&plan[..], &["--incidents", "1"]].concat(), "--incidents"),
     ] {
-        let ran = muster(&[&["log", "make", "--out", path(&out)], more].concat());
+        let ran = muster(&[&["make-log", "--out", path(&out)], more].concat());
         assert!(ran.code == 2 && ran.stderr.contains(why), "{more:?}: {} {}", ran.code, ran.stderr);
     }
     assert!(names_in(dir.path()).is_empty());
@@ -165,7 +165,7 @@ fn an_interrupted_run_leaves_no_partial_files() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
     let mut muster =
-        command(&["log", "make", "--devices", "1000", "--heartbeats", "4000000000", "--progress"]);
+        command(&["make-log", "--devices", "1000", "--heartbeats", "4000000000", "--progress"]);
     muster.args(["--out", path(&out)]).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut running = muster.spawn().unwrap();
     let mut said = BufReader::new(running.stderr.take().unwrap()).lines();
@@ -179,7 +179,7 @@ fn an_interrupted_run_leaves_no_partial_files() {
 #[test]
 fn generating_the_largest_log_can_be_interrupted_before_the_first_device() {
     let dir = tempfile::tempdir().unwrap();
-    let mut muster = command(&["log", "make", "--devices", "10000000", "--heartbeats", "1", "--progress"]);
+    let mut muster = command(&["make-log", "--devices", "10000000", "--heartbeats", "1", "--progress"]);
     muster.args(["--out", path(&dir.path().join("fleet"))]).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut running = muster.spawn().unwrap();
     let mut said = BufReader::new(running.stderr.take().unwrap()).lines();

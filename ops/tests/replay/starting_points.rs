@@ -213,7 +213,7 @@ fn verify_since_a_checkpoint_reads_only_what_is_new_and_refuses_another_history(
 fn a_long_log_gets_its_replay_snapshots_once_and_again_if_they_are_lost() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
-    muster_json(&["log", "make", "--devices", "50", "--heartbeats", "300000", "--out", path(&out)]);
+    muster_json(&["make-log", "--devices", "50", "--heartbeats", "300000", "--out", path(&out)]);
     let keyring = format!("{}.keyring.json", path(&out));
     let with =
         |words: &[&str]| muster_json(&[words, &["--data", path(&out), "--keyring", &keyring]].concat());

@@ -381,7 +381,7 @@ fn check_rollouts(state: &WorkingState) -> Result<(), Violation> {
                 };
                 covers(at) && covers(other)
             };
-            let runs_beside = |(other, offer): (&ActiveRollout, &events::update::Offer)| {
+            let runs_beside = |(other, offer): (&ActiveRollout, &protocol::update::Offer)| {
                 other.runs_beside(rollout.requires, offer.firmware)
             };
             other != at

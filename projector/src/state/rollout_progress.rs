@@ -7,7 +7,7 @@
 use super::level::Since;
 use events::ids::{DeviceId, Slot};
 use events::time::Timestamp;
-use events::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS, minutes_until_open};
+use protocol::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS, minutes_until_open};
 use events::vocabulary::rollout::{RolloutPlan, UpdateReported};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;

@@ -10,7 +10,7 @@ use super::rollout_progress::RolloutProgress;
 use crate::vocabulary::{RolloutEnding, RolloutStatus};
 use events::ids::{DeviceId, LogIndex, LotId, RolloutId};
 use events::time::{MINUTE_MILLIS, Timestamp};
-use events::update::{Offer, SignedOffer, cohort};
+use protocol::update::{Offer, SignedOffer, cohort};
 use events::vocabulary::update::RolloutRules;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

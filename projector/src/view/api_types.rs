@@ -10,7 +10,7 @@ use events::ids::{
     SourceId, StationId,
 };
 use events::time::Timestamp;
-use events::update::UpdateScope;
+use protocol::update::UpdateScope;
 use events::vocabulary::license::Plan;
 use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::rollout::RolloutPlan;

@@ -14,7 +14,7 @@ use crate::vocabulary::RolloutEnding;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, Epoch, LotId, RecordDigest, RolloutId, Slot};
 use events::time::Timestamp;
-use events::update::{CANNOT_DOWNLOAD, UpdateFailure};
+use protocol::update::{CANNOT_DOWNLOAD, UpdateFailure};
 use events::vocabulary::UpdateReported;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::rollout::RolloutPlan;

@@ -2,7 +2,7 @@
 
 use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::World;
-use events::envelope::Header;
+use protocol::envelope::Header;
 use events::keyring::KeyNumbers;
 use events::vocabulary::KeyringChanged;
 use events::vocabulary::challenge::{abilities::HAS_EXTENSIONS, extensions::READS_TRUST_BUNDLES};

@@ -5,7 +5,7 @@ use crate::terminal::{self, COMMITTED, Terminal};
 use crate::updates::{beat, boots, fleet, keep_working, rollout, view};
 use crate::world::{DAY, HOUR, LOT, World, code, device, lot, station};
 use events::ids::{DeviceId, LotId, RolloutId, Slot, StationId};
-use events::update::{
+use protocol::update::{
     CANNOT_DOWNLOAD, DOWNLOAD_WORKS, Offer, UpdateFailure, UpdateScope, cohort, with_failure,
 };
 use events::vocabulary::heartbeat::condition::KNOWS_PLANS;

@@ -6,7 +6,7 @@ use crate::terminal::Terminal;
 use crate::updates::{beat, boots, fleet, keep_working, rollout, view};
 use crate::world::{DAY, HOUR, LOT, World};
 use events::ids::{Generation, LotId};
-use events::update::{UpdateFailure, UpdateScope};
+use protocol::update::{UpdateFailure, UpdateScope};
 use events::vocabulary::heartbeat::condition::{KNOWS_PLANS, RESTRICTED};
 use events::vocabulary::rejection::TamperReason;
 use events::vocabulary::rollout::RolloutPlan;

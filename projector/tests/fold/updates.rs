@@ -6,7 +6,7 @@ use crate::world::{DAY, HOUR, LOT, World, device_id};
 use events::batch::HeartbeatRow;
 use events::ids::RolloutId;
 use events::time::Timestamp;
-use events::update::{Offer, SignedOffer, UpdateFailure, UpdateScope, cohort, with_failure};
+use protocol::update::{Offer, SignedOffer, UpdateFailure, UpdateScope, cohort, with_failure};
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use events::vocabulary::update::{RolloutPhase, RolloutRules};
 use events::vocabulary::{ScenariosAdopted, UpdateAborted, UpdateCreated, UpdatePaused, UpdateResumed};

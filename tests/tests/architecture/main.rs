@@ -13,92 +13,50 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const CRATES: [&str; 17] = [
-    "events",
-    "fileio",
-    "projector",
-    "nodes/common",
-    "nodes/storage",
-    "nodes/api",
-    "nodes/client",
-    "nodes",
-    "edge-agent",
-    "provisioning",
-    "simulation",
-    "control",
-    "authorizer",
-    "testbed",
-    "testkit",
-    "ops",
-    "tests",
-];
 const FILE_LINES_MAX: usize = 500;
 
-/// The crates that a crate may import.
-fn may_import(member: &str) -> &'static [&'static str] {
-    match member {
-        "events" => &[],
-        "fileio" | "projector" => &["events"],
-        "edge-agent" | "provisioning" => &["events", "fileio"],
-        "nodes/common" => &["events", "fileio"],
-        "nodes/api" | "testkit" => &["events", "projector"],
-        "nodes/storage" => &["events", "fileio", "projector", "nodes/common"],
-        "nodes/client" => &["events", "fileio", "projector", "nodes/common", "nodes/api"],
-        "nodes" => &["events", "fileio", "projector", "nodes/common", "nodes/storage", "nodes/api"],
-        "simulation" => &["events", "projector", "nodes/common", "nodes/api", "nodes", "edge-agent"],
-        "control" => &[
-            "events",
-            "fileio",
-            "projector",
-            "nodes/common",
-            "nodes/storage",
-            "nodes/api",
-            "nodes/client",
-            "nodes",
-            "provisioning",
-        ],
-        "authorizer" => &["events", "fileio", "projector", "nodes/common", "nodes/api", "nodes/client"],
-        "testbed" => &[
-            "testkit",
-            "authorizer",
-            "events",
-            "projector",
-            "nodes/common",
-            "nodes/storage",
-            "nodes/api",
-            "nodes/client",
-            "nodes",
-            "edge-agent",
-            "provisioning",
-            "simulation",
-            "control",
-        ],
-        // All crates except `ops` itself and `tests`.
-        "ops" => &CRATES[..CRATES.len() - 2],
-        "tests" => &[
-            "testkit",
-            "simulation",
-            "events",
-            "projector",
-            "nodes/common",
-            "nodes/storage",
-            "nodes/api",
-            "nodes/client",
-            "nodes",
-            "edge-agent",
-            "provisioning",
-            "control",
-            "authorizer",
-            "testbed",
-            "ops",
-        ],
-        other => panic!("{other} is no crate of this workspace"),
-    }
+/// Each crate, with the crates that it may import, directly or through each other. The order is that of the imports.
+const CRATES: [(&str, &[&str]); 23] = [
+    ("events", &[]),
+    ("events/protocol", &["events"]),
+    ("libs/fileio", &["events"]),
+    ("projector", &["events/protocol"]),
+    ("tests/kit", &["projector"]),
+    ("libs/platform", &["libs/fileio"]),
+    ("edge-agent", &["events/protocol", "libs/fileio"]),
+    ("provisioning", &["events/protocol", "libs/fileio"]),
+    ("nodes/api", &["projector"]),
+    ("nodes/storage", &["projector", "libs/platform"]),
+    ("nodes/client", &["nodes/api", "libs/platform"]),
+    ("nodes", &["nodes/api", "nodes/storage"]),
+    ("authorizer", &["nodes/client"]),
+    ("ops/simulation", &["nodes", "edge-agent"]),
+    ("ops/present", &["nodes/client", "ops/simulation", "provisioning"]),
+    ("ops/replay", &["ops/present"]),
+    ("ops/console", &["ops/present"]),
+    ("ops/install", &["ops/replay", "authorizer"]),
+    ("ops/demo", &["ops/install"]),
+    ("ops", &["ops/demo", "ops/console"]),
+    ("tests/lab", &["ops/demo", "tests/kit"]),
+    ("tests/bench", &["tests/lab"]),
+    ("tests", &["ops", "tests/bench"]),
+];
+
+/// Dependencies that only the tests of a crate have, against the order above.
+const FOR_TESTS: [(&str, &str); 2] = [("events", "events/protocol"), ("ops", "tests/lab")];
+
+fn members() -> impl Iterator<Item = &'static str> {
+    CRATES.into_iter().map(|(member, _)| member)
+}
+
+fn may_import(member: &str, imported: &str) -> bool {
+    let (_, below) = CRATES.into_iter().find(|(name, _)| *name == member).unwrap();
+    below.iter().any(|next| *next == imported || may_import(next, imported))
 }
 
 /// The directory of a dependency, if it is in this workspace.
-fn member_named(dependency: &str) -> Option<&'static str> {
-    CRATES.into_iter().find(|member| member.replace('/', "-") == dependency)
+fn member_named(dependency: &str) -> Option<String> {
+    Some(manifest(".")["workspace"]["dependencies"][dependency].get("path")?.as_str()?.to_owned())
 }
 
 fn root() -> PathBuf {
@@ -181,17 +139,17 @@ fn the_workspace_has_these_crates_and_no_others() {
     let workspace: toml::Table = std::fs::read_to_string(root().join("Cargo.toml")).unwrap().parse().unwrap();
     let members = workspace["workspace"]["members"].as_array().unwrap();
     let members: BTreeSet<_> = members.iter().map(|m| m.as_str().unwrap()).collect();
-    assert_eq!(members, BTreeSet::from(CRATES));
+    assert_eq!(members, self::members().collect());
 }
 
 #[test]
 fn crates_import_in_one_direction() {
     let mut wrong = Vec::new();
-    for member in CRATES {
+    for member in members() {
         for (section, name, _) in dependencies(&manifest(member)) {
-            let is_kit = section == "dev-dependencies" && name == "testkit";
-            if !is_kit && member_named(&name).is_some_and(|imported| !may_import(member).contains(&imported))
-            {
+            let Some(imported) = member_named(&name) else { continue };
+            let is_for_tests = imported == "tests/kit" || FOR_TESTS.contains(&(member, &imported));
+            if !(may_import(member, &imported) || section == "dev-dependencies" && is_for_tests) {
                 wrong.push(format!("{member} [{section}] imports {name}"));
             }
         }
@@ -200,9 +158,9 @@ fn crates_import_in_one_direction() {
 }
 
 #[test]
-fn every_version_is_pinned_in_the_workspace_and_nowhere_else() {
+fn every_version_is_required_in_the_workspace_and_allows_patch_releases() {
     let mut wrong = Vec::new();
-    for member in CRATES {
+    for member in members() {
         for (section, name, specification) in dependencies(&manifest(member)) {
             let inherited = specification.get("workspace").and_then(toml::Value::as_bool) == Some(true);
             if !inherited || specification.get("version").is_some() {
@@ -215,9 +173,9 @@ fn every_version_is_pinned_in_the_workspace_and_nowhere_else() {
         let version =
             specification.as_str().or_else(|| specification.get("version").and_then(toml::Value::as_str));
         match version {
-            Some(version) if version.starts_with('=') => {}
+            Some(version) if version.starts_with(|first: char| first.is_ascii_digit()) => {}
             None if member_named(name).is_some() => {}
-            other => wrong.push(format!("{name} is not pinned exactly: {other:?}")),
+            other => wrong.push(format!("{name} has no ordinary requirement: {other:?}")),
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -239,7 +197,7 @@ fn pure_crates_depend_on_no_runtime_or_network() {
         "tempfile",
         "futures",
     ];
-    for member in ["events", "projector"] {
+    for member in ["events", "protocol", "projector"] {
         let arguments = ["tree", "--locked", "--package", member, "--edges", "normal", "--prefix", "none"];
         let output = Command::new(env!("CARGO")).args(arguments).current_dir(root()).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -267,7 +225,7 @@ fn pure_crates_use_no_clock_file_network_or_entropy() {
         "OsRng",
     ];
     let mut wrong = Vec::new();
-    for path in ["events", "projector"].into_iter().flat_map(sources_of).filter(|path| !is_for_tests(path)) {
+    for path in ["events", "events/protocol", "projector"].into_iter().flat_map(sources_of).filter(|path| !is_for_tests(path)) {
         let text = std::fs::read_to_string(&path).unwrap();
         for (number, line) in code(&text) {
             if let Some(what) = IMPURE.iter().find(|what| line.contains(**what)) {
@@ -367,11 +325,20 @@ fn linked_into(member: &str) -> String {
 fn the_authorizer_links_neither_the_server_nor_the_command_line() {
     let [authorizer, command_line] = ["authorizer", "ops"].map(linked_into);
     for package in
-        ["nodes", "nodes-storage", "control", "provisioning", "openraft", "tonic", "parquet", "ratatui"]
+        ["nodes", "nodes-storage", "ops-present", "provisioning", "openraft", "tonic", "parquet", "ratatui"]
     {
         let is_in = |tree: &str| tree.lines().any(|line| line.split(' ').next() == Some(package));
         assert!(is_in(&command_line), "`muster` links {package}, or this check sees nothing");
         assert!(!is_in(&authorizer), "the authorizer links {package}");
+    }
+}
+
+#[test]
+fn customers_install_no_test_code() {
+    let is_test_code = |line: &str| ["testkit ", "muster-lab ", "muster-bench "].iter().any(|name| line.starts_with(name));
+    assert!(linked_into("tests").lines().any(is_test_code), "the tests link it, or this check sees nothing");
+    for member in ["ops", "edge-agent"] {
+        assert_eq!(linked_into(member).lines().find(|line| is_test_code(line)), None);
     }
 }
 
@@ -408,7 +375,7 @@ fn only_tasks_for_one_connection_or_request_bypass_the_supervisor() {
 #[test]
 fn no_client_spells_out_a_route() {
     let sources =
-        ["ops", "control", "authorizer", "testbed", "nodes/client"].into_iter().flat_map(sources_of);
+        members().filter(|member| may_import(member, "nodes/client") && !["tests", "tests/bench"].contains(member)).chain(["nodes/client"]).flat_map(sources_of);
     for path in sources.filter(|path| !is_for_tests(path)) {
         let text = std::fs::read_to_string(&path).unwrap();
         let route = code(&text).find(|(_, line)| line.contains("\"/v1/") || line.contains("\"/v2/"));

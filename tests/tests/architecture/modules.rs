@@ -7,7 +7,7 @@ const PROJECTOR_LAYERS: &[&str] =
     &["features", "parallel", "text", "vocabulary", "rules", "state", "apply", "history", "view"];
 
 /// The top-level modules of a crate: each may import those before it.
-const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
+const MODULES_IN_ORDER: [(&str, &[&str]); 8] = [
     ("authorizer", &["config", "decision", "cluster", "server"]),
     ("projector", PROJECTOR_LAYERS),
     (
@@ -64,49 +64,15 @@ const MODULES_IN_ORDER: [(&str, &[&str]); 7] = [
         ],
     ),
     (
-        "control",
+        "ops/present",
         &[
-            "stop",
-            "unfinished",
-            "exit_code",
-            "output",
-            "dirs",
-            "config",
-            "times",
-            "components",
-            "uploads",
-            "listing",
-            "nats",
-            "offline",
-            "cluster",
-            "enrollment",
-            "views",
-            "top",
+            "stop", "unfinished", "interrupt", "spent", "exit_code", "output", "progress", "dirs", "times", "moment", "components",
+            "device_list", "scenarios", "honest_fleet", "ocsf", "uploads", "listing", "rollouts", "views", "top",
         ],
     ),
-    (
-        "ops",
-        &["spent", "host", "device_list", "scenarios", "honest_fleet", "ocsf", "rollouts", "console", "cli"],
-    ),
-    (
-        "testbed",
-        &[
-            "wait",
-            "children",
-            "ports",
-            "programs",
-            "factory",
-            "generated",
-            "cluster",
-            "agents",
-            "fleet",
-            "service",
-            "simulated",
-            "attacker",
-            "redteam",
-            "dev",
-        ],
-    ),
+    ("ops/install", &["config", "nats", "cluster", "host", "enrollment"]),
+    ("ops/demo", &["wait", "children", "ports", "programs", "factory", "cluster", "agents", "fleet", "service", "attacker", "dev"]),
+    ("tests/lab", &["built", "auth_callout", "generated", "simulated", "redteam", "bin"]),
 ];
 
 /// The identifier at the start of `path`.

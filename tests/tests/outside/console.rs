@@ -5,13 +5,13 @@ use events::ids::{DeviceId, GATE};
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use nodes_api::{DeviceDetail, DeviceLabel, Done, HeldPage, LabelUnits};
 use nodes_client::Api;
-use nodes_common::entropy::OsEntropy;
-use ops::console::{Console, Guard};
+use platform::entropy::OsEntropy;
+use ops_console::{Console, Guard};
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use testbed::dev::attacks;
-use testbed::dev::stage::Stage;
+use ops_demo::dev::attacks;
+use ops_demo::dev::stage::Stage;
 use tokio::net::TcpListener;
 
 /// The page load limit in milliseconds. On a busy machine, the limit is a multiple of an empty page's load time.
@@ -225,8 +225,8 @@ async fn a_step_held_by_the_circuit_breaker_is_listed_with_the_cases_and_release
     let staged = tests::staged(10).await;
     let device = held(&staged.stage).await;
     // A report includes it regardless of the age of its flag.
-    let since = control::offline::Moment::END;
-    let report = control::views::report::read(&staged.stage.cluster.api, since, false).await.unwrap();
+    let since = ops_present::moment::Moment::END;
+    let report = ops_present::views::report::read(&staged.stage.cluster.api, since, false).await.unwrap();
     assert!(report.found.iter().any(|found| found.held > 0), "{:?}", report.found);
     let address = console_of(&staged.stage).await;
     let origin = address.split("/enter").next().unwrap();

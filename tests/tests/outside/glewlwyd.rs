@@ -4,7 +4,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
-use testbed::children::{Child, spawn};
+use ops_demo::children::{Child, spawn};
 use tests::team::{HttpResponse, TeamConsole, Visitor, small_cluster};
 use tests::wait::until_true;
 
@@ -26,7 +26,7 @@ fn run(dir: &Path, program: &str, arguments: &[&str]) -> String {
 impl Glewlwyd {
     /// With the console as a client that must use PKCE, and these people with their groups.
     async fn start(console: &TeamConsole, people: &[(&str, &str)]) -> Glewlwyd {
-        let (dir, address) = (&console.dir, testbed::ports::free(1).unwrap()[0]);
+        let (dir, address) = (&console.dir, ops_demo::ports::free(1).unwrap()[0]);
         run(dir, "sqlite3", &["provider.db", &format!(".read {SCHEMA}")]);
         let modules =
             [("user", "user"), ("client", "client"), ("user_auth_scheme", "scheme"), ("plugin", "plugin")];

@@ -14,7 +14,7 @@ mod prometheus;
 mod steering;
 
 /// After a challenge, terminals without a home would be restricted only on the second day.
-async fn restrict_clones_at_once(stage: &testbed::dev::stage::Stage) {
+async fn restrict_clones_at_once(stage: &ops_demo::dev::stage::Stage) {
     let text =
         projector::policy::SHIPPED.replace("{ challenge = [\"otp\", \"signature\"], within = \"15m\" },", "");
     let request = serde_json::json!({ "text": text, "by": "a test", "reason": "no wait" });

@@ -4,7 +4,7 @@
 use crate::browser::Browser;
 use crate::console::{console_with, picture};
 use crate::page_checks::{DESKTOP, inspect};
-use control::listing::pages;
+use ops_present::listing::pages;
 use events::vocabulary::shared::FlagKind;
 use nodes_api::{CaseQuery, CodesDone, Done, FlagQuery, endpoints};
 use nodes_client::Api;
@@ -14,9 +14,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
-use testbed::dev::sample_data;
-use testbed::{children, wait};
-use tests::generated::GeneratedCluster;
+use ops_demo::dev::sample_data;
+use ops_demo::{children, wait};
+use tests_lab::generated::cluster::GeneratedCluster;
 use tests::team::TeamConsole;
 
 const PATIENCE: Duration = Duration::from_secs(900);
@@ -35,7 +35,7 @@ struct Tour {
 
 /// The routes that return a page. They are read from the router, so that a new page cannot be forgotten.
 fn page_routes() -> BTreeSet<&'static str> {
-    let routes = include_str!("../../../ops/src/console/mod.rs").split(".route(").skip(1);
+    let routes = include_str!("../../../ops/console/src/lib.rs").split(".route(").skip(1);
     let pages =
         routes.filter(|route| route.contains("get(pages::")).filter_map(|route| route.split('"').nth(1));
     pages.filter(|path| !path.contains('.')).collect()

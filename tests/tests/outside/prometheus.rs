@@ -4,7 +4,7 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
-use testbed::ports;
+use ops_demo::ports;
 
 const PATIENCE: Duration = Duration::from_secs(180);
 
@@ -33,7 +33,7 @@ fn promtool(arguments: &[&str]) {
 }
 
 /// The example with the nodes of this cluster in the place of its hosts, and its files beside it.
-fn write_example(dir: &Path, stage: &testbed::dev::stage::Stage) {
+fn write_example(dir: &Path, stage: &ops_demo::dev::stage::Stage) {
     let context = &stage.cluster.context;
     std::fs::copy(&context.ca, dir.join("ca.pem")).unwrap();
     std::fs::copy(context.token.as_ref().unwrap(), dir.join("token")).unwrap();

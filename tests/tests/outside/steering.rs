@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use testbed::agents::AgentHome;
+use ops_demo::agents::AgentHome;
 use testkit::http::serve_file;
 
 const PATIENCE: Duration = Duration::from_secs(180);

@@ -2,7 +2,7 @@
 
 use crate::support::muster;
 use serde_json::Value;
-use tests::generated::AttackedCluster;
+use tests::attacked::AttackedCluster;
 
 const EACH_NEW_CUSTOMER: &str = "[scenario.new]\nstatus = \"stable\"\non = \"activated\"\nwhere = { first = true }\n\
     group_by = \"device\"\ncapacity = 0\nleak_every = \"1d\"\nraises = \"simulator\"\n";

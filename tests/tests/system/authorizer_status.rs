@@ -6,10 +6,10 @@ use nodes_api::AuthorizerView;
 use nodes_client::context::Context;
 use serde_json::{Value, json};
 use std::time::Duration;
-use testbed::cluster::members::DevCluster;
-use testbed::cluster::{LocalCluster, LocalPlan};
-use testbed::service::AuthorizerProcess;
-use testbed::wait;
+use ops_demo::cluster::members::DevCluster;
+use ops_demo::cluster::{LocalCluster, LocalPlan};
+use ops_demo::service::AuthorizerProcess;
+use ops_demo::wait;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

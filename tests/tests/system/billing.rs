@@ -7,7 +7,7 @@ mod support;
 mod version_1;
 
 use crate::support::{CommandOutput, muster};
-use control::times::{DAY_MILLIS, now};
+use ops_present::times::{DAY_MILLIS, now};
 use events::ids::GATE;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use nodes_api::endpoint::Address;
@@ -18,10 +18,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
-use testbed::agents::{AgentHome, AgentPlan, RunningAgent};
-use testbed::children::{Child, spawn};
-use testbed::cluster::sales::import;
-use testbed::factory::burn_lot;
+use ops_demo::agents::{AgentHome, AgentPlan, RunningAgent};
+use ops_demo::children::{Child, spawn};
+use ops_demo::cluster::sales::import;
+use ops_demo::factory::burn_lot;
 use tests::TemporaryStage;
 use tests::wait::{until, until_true};
 
@@ -89,7 +89,7 @@ impl Business {
 
     async fn start_webhook_handler(&self) -> (Child, SocketAddr) {
         let (dir, context) = (self.staged.dir.path(), &self.staged.stage.cluster.context);
-        let address = testbed::ports::free(1).unwrap()[0];
+        let address = ops_demo::ports::free(1).unwrap()[0];
         std::fs::write(dir.join("webhook.secret"), SECRET).unwrap();
         let mut command = Command::new("python3");
         command

@@ -3,12 +3,12 @@
 use crate::support::muster;
 use nodes_api::{CasePage, DevicePage, Done, ScenariosInForce};
 use nodes_client::Api;
-use nodes_common::entropy::OsEntropy;
-use ops::console::{Console, Guard};
+use platform::entropy::OsEntropy;
+use ops_console::{Console, Guard};
 use reqwest::header::{COOKIE, LOCATION, ORIGIN, SET_COOKIE};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use tests::generated::AttackedCluster;
+use tests::attacked::AttackedCluster;
 
 struct Visitor {
     http: reqwest::Client,

@@ -294,10 +294,10 @@ fn every_command_has_a_man_page_and_every_shell_its_completions() {
 async fn a_link_exits_on_sigterm() {
     let dir = tempfile::tempdir().unwrap();
     let far = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let near = testbed::ports::free(1).unwrap()[0];
-    let mut command = std::process::Command::new(tests::muster());
+    let near = ops_demo::ports::free(1).unwrap()[0];
+    let mut command = std::process::Command::new(tests_lab::built("muster-lab"));
     command.arg("link").arg(format!("{}={}", near.port(), far.local_addr().unwrap()));
-    let mut link = testbed::children::spawn("link", command, &dir.path().join("log")).unwrap();
+    let mut link = ops_demo::children::spawn("link", command, &dir.path().join("log")).unwrap();
     while tokio::net::TcpStream::connect(near).await.is_err() {
         link.still_running().unwrap();
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -308,10 +308,11 @@ async fn a_link_exits_on_sigterm() {
 #[test]
 fn the_list_of_attacks_has_only_those_that_redteam_run_accepts() {
     let names = |words: &[&str]| -> Vec<String> {
-        let listed: Vec<serde_json::Value> = serde_json::from_str(&muster(here(), words).stdout).unwrap();
+        let lab = std::process::Command::new(tests_lab::built("muster-lab")).args(words).output().unwrap();
+        let listed: Vec<serde_json::Value> = serde_json::from_slice(&lab.stdout).unwrap();
         listed.iter().map(|attack| attack["name"].as_str().unwrap().to_owned()).collect()
     };
-    let runnable: Vec<_> = testbed::redteam::attacks().iter().map(|attack| attack.name).collect();
+    let runnable: Vec<_> = tests_lab::redteam::attacks().iter().map(|attack| attack.name).collect();
     assert_eq!(names(&["redteam", "list", "--json"]), runnable);
     assert!(names(&["redteam", "service", "--list", "--json"]).contains(&"service-flood".to_owned()));
 }

@@ -1,6 +1,6 @@
 //! The console's totals and labels, and its forms for plans and codes.
 
-use control::listing::pages;
+use ops_present::listing::pages;
 use events::ids::DeviceId;
 use nodes_api::{DevicePage, FindCode, PlainCode, endpoints};
 use projector::view::LicenseDetails;

@@ -7,9 +7,9 @@ use nodes_client::context::Context;
 use serde_json::Value;
 use std::fs;
 use std::time::Duration;
-use testbed::cluster::{LocalCluster, LocalPlan};
-use testbed::service::AuthorizerProcess;
-use testbed::wait;
+use ops_demo::cluster::{LocalCluster, LocalPlan};
+use ops_demo::service::AuthorizerProcess;
+use ops_demo::wait;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

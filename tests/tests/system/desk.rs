@@ -7,7 +7,7 @@ mod calls;
 mod subscriptions;
 
 use calls::{Calls, Desk};
-use control::times::{DAY_MILLIS, now};
+use ops_present::times::{DAY_MILLIS, now};
 use events::time::Timestamp;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -7,7 +7,7 @@ use nodes_storage::disk::{Disk, OsDisk};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use testbed::cluster::evidence;
+use ops_demo::cluster::evidence;
 use tests::wait::block_until;
 
 /// A file system in memory; it is gone when this is dropped.

@@ -88,7 +88,7 @@ async fn verification_waits_for_a_digest_and_fails_if_it_can_compare_none() {
     let (dir, stage) = (staged.dir.path().to_owned(), &mut staged.stage);
     let (api, data) = (stage.cluster.api.clone(), stage.cluster.data_directory(1).unwrap());
     stage.cluster.stop(1).await.unwrap();
-    control::dirs::copy_dir(&data, &dir.join("copy"), |_| false).unwrap();
+    ops_present::dirs::copy_dir(&data, &dir.join("copy"), |_| false).unwrap();
     stage.cluster.launch().await.unwrap();
     let device = stage.devices().next().unwrap().to_string();
     let write =

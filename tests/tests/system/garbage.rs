@@ -1,17 +1,17 @@
 //! An authorized NATS user sends malformed messages on every subject, while legitimate terminals must keep working.
 
 use async_nats::Client;
-use control::offline::{Replay, open_log, read_keyring};
+use ops_replay::{Replay, open_log, read_keyring};
 use events::batch::access;
-use events::envelope::{Header, MessageKind};
+use protocol::envelope::{Header, MessageKind};
 use events::ids::{DeviceId, Epoch, Sequence};
 use events::limits::MESSAGE_BYTES_MAX;
 use events::vocabulary::Event;
 use futures::StreamExt;
 use std::time::{Duration, Instant};
-use testbed::cluster::nats::connect;
-use testbed::cluster::sources::{GUESSER, GUESSER_TOKEN};
-use testbed::dev::stage::Stage;
+use ops_demo::cluster::nats::connect;
+use ops_demo::cluster::sources::{GUESSER, GUESSER_TOKEN};
+use ops_demo::dev::stage::Stage;
 
 const KINDS: [&str; 6] = ["hello", "activation", "resume", "heartbeat", "tamper", "update"];
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -25,7 +25,7 @@ struct Attacker {
 impl Attacker {
     async fn of(stage: &Stage) -> Self {
         let nats = connect(&stage.nats.url(), &stage.users[GUESSER]).await.unwrap();
-        Attacker { nats, region: testbed::cluster::REGION.to_owned(), bytes_sent: 0 }
+        Attacker { nats, region: ops_demo::cluster::REGION.to_owned(), bytes_sent: 0 }
     }
 
     fn subject(&self, device: &str, kind: &str) -> String {
@@ -173,7 +173,7 @@ async fn a_node_replies_only_to_the_inbox_of_the_named_device() {
     let other = stage.burned.terminals[6].device;
     let inbox = format!("_INBOX_{other}.{GUESSER_TOKEN}.stolen");
     let mut stolen = attacker.nats.subscribe(inbox.clone()).await.unwrap();
-    let hello = events::envelope::ticket::encode_hello(device);
+    let hello = protocol::envelope::ticket::encode_hello(device);
     let subject = attacker.subject(&device.to_string(), "hello");
     attacker.nats.publish_with_reply(subject, inbox, hello.clone().into()).await.unwrap();
     // A valid hello sent afterward gets a reply, which shows that the first one was received and dropped.

@@ -81,7 +81,7 @@ fn shell_with(programs: &str) -> Option<Shell> {
         eprintln!("SKIPPED: one of `{programs}` is missing (Debian: swtpm tpm2-tools softhsm2 opensc)");
         return None;
     }
-    shell.run(&format!("authorizer=http://{}\n{FUNCTIONS}", testbed::ports::free(1).unwrap()[0]));
+    shell.run(&format!("authorizer=http://{}\n{FUNCTIONS}", ops_demo::ports::free(1).unwrap()[0]));
     Some(shell)
 }
 

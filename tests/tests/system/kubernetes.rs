@@ -98,7 +98,7 @@ fn the_network_policies_let_prometheus_in_and_let_nodes_call_anybody() {
 fn a_node_accepts_its_bootstrap_file_in_any_encoding_only_before_it_has_a_log() {
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
-    control::dirs::close_dir(dir.path()).unwrap();
+    ops_present::dirs::close_dir(dir.path()).unwrap();
     crate::support::muster_json(dir.path(), &["cluster", "init", "--dir", ".", "--nats-host", "nats"]);
     let [own, other] =
         [1, 2].map(|n| std::fs::read_to_string(at(&format!("nodes/{n}/data/birth.json"))).unwrap());

@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use axum_server::tls_rustls::RustlsConfig;
-use control::cluster::certificates::Authority;
+use ops_install::cluster::certificates::Authority;
 use events::ids::{ClusterId, CodeBatchId, DeviceId, LicenseId};
 use events::time::Timestamp;
 use nodes_client::context::Context;

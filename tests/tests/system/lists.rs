@@ -102,7 +102,7 @@ async fn a_list_changes_the_listed_devices_and_unknown_ones_leave_nothing_in_the
     let issue = ["code", "issue", "--count", "5000", "--out", "many.csv"];
     assert_eq!(muster_json(dir, &[&context[..], &issue[..]].concat())["count"], 5_000);
     let last = provisioning::codes::read_codes(&dir.join("many.csv")).unwrap().pop().unwrap();
-    let rng = &mut nodes_common::entropy::EntropyRng(&nodes_common::entropy::OsEntropy);
+    let rng = &mut platform::entropy::EntropyRng(&platform::entropy::OsEntropy);
     let stranger = events::license::code::ActivationCode::generate(rng);
     save(&format!("code,reference,reason\n{stranger},order 7,lost\n{last},order 7,lost\n"));
     for (verb, done) in [("reference", "1 reference updated"), ("void", "voided 1 code")] {

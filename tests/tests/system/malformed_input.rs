@@ -6,7 +6,7 @@ use nodes::config::TokenDigest;
 use serde_json::Value;
 use std::process::Command;
 use std::time::Duration;
-use tests::generated::GeneratedCluster;
+use tests_lab::generated::cluster::GeneratedCluster;
 
 /// The body limits that routes have.
 const LIMITS: [usize; 3] = [64 << 10, 2 << 20, 64 << 20];
@@ -77,7 +77,7 @@ async fn every_route_refuses_its_largest_malformed_body_and_a_larger_one() {
         Ok((get("/v1/status").await.json::<Value>().await?["level_in_force"].as_u64() >= Some(13))
             .then_some(()))
     };
-    testbed::wait::answer("the feature level", Duration::from_secs(120), has_billing).await.unwrap();
+    ops_demo::wait::answer("the feature level", Duration::from_secs(120), has_billing).await.unwrap();
     let document: Value = get("/v1/openapi.json").await.json().await.unwrap();
     let mut routes = 0;
     for (path, operations) in document["paths"].as_object().unwrap() {

@@ -2,8 +2,8 @@
 
 use crate::support::{muster, muster_json};
 use std::path::Path;
-use testbed::cluster::evidence;
-use testbed::dev::stage::Stage;
+use ops_demo::cluster::evidence;
+use ops_demo::dev::stage::Stage;
 use tests::wait::until_true;
 
 /// The members' ids and states, as `muster member list` reports them.
@@ -32,7 +32,7 @@ async fn a_node_with_a_lost_disk_is_replaced_the_new_one_moves_and_then_another_
 
     let context = staged.stage.cluster.files.context.clone();
     let (dir, context) = (context.parent().unwrap(), context.to_str().unwrap());
-    let ports = testbed::ports::free(2).unwrap();
+    let ports = ops_demo::ports::free(2).unwrap();
     let [peers, api] = [ports[0], ports[1]].map(|address| address.port().to_string());
     let place = ["--host", "127.0.0.1@attic", "--peers-port", &peers, "--api-port", &api];
     let laid_out = muster_json(dir, &[&["cluster", "extend", "--dir", "."], &place[..]].concat());
@@ -51,7 +51,7 @@ async fn a_node_with_a_lost_disk_is_replaced_the_new_one_moves_and_then_another_
     assert!(again.code == 2 && again.stderr.contains("IDs are never reused"), "{}", again.stderr);
 
     // Move the node to another address, as the guide describes. The other nodes have no entry for it yet.
-    let address = testbed::ports::free(1).unwrap()[0].to_string();
+    let address = ops_demo::ports::free(1).unwrap()[0].to_string();
     staged.stage.cluster.stop(4).await.unwrap();
     let text = std::fs::read_to_string(&config).unwrap();
     std::fs::write(&config, text.replace(&format!("127.0.0.1:{peers}\""), &format!("{address}\""))).unwrap();

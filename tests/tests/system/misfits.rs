@@ -5,8 +5,8 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use testbed::children::{self, Child};
-use testbed::ports;
+use ops_demo::children::{self, Child};
+use ops_demo::ports;
 use tests::wait::until;
 
 const CONFIG: &str = "c/nodes/1/node.toml";

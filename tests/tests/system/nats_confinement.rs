@@ -3,8 +3,8 @@
 use async_nats::{Client, ConnectOptions, Event};
 use futures::{FutureExt, StreamExt};
 use std::time::Duration;
-use testbed::cluster::nats::{NatsServer, Permissions, User, start};
-use testbed::ports;
+use ops_demo::cluster::nats::{NatsServer, Permissions, User, start};
+use ops_demo::ports;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 

@@ -1,7 +1,7 @@
 //! Tests that the passwords of nodes and NATS users are sent over TLS, starting with the guide's first command.
 
 use crate::support::{muster, muster_json};
-use control::cluster::certificates::Authority;
+use ops_install::cluster::certificates::Authority;
 use edge_agent::machine::Settings;
 use events::identity::fingerprint::ComponentPolicy;
 use events::identity::key::FactoryKey;
@@ -12,15 +12,15 @@ use events::vocabulary::shared::ComponentKind;
 use nodes::bus::{Bus, BusHealth, NatsBus, NatsOptions};
 use nodes::config::NodeConfig;
 use nodes::supervisor::Supervisor;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-use testbed::fleet::{FleetConnection, FleetOptions};
-use testbed::{children, ports};
+use ops_demo::fleet::{FleetConnection, FleetOptions};
+use ops_demo::{children, ports};
 use tests::wait::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -210,7 +210,7 @@ async fn a_fleet_reaches_a_tls_server_only_with_its_ca() {
     let _server = server(dir.path(), address).await;
     let password = std::fs::read_to_string(dir.path().join("nats/shop-1.password")).unwrap();
     let run = |authority| {
-        testbed::fleet::run(fleet(&url, &password, authority), vec![], std::future::ready(()), |_| ())
+        ops_demo::fleet::run(fleet(&url, &password, authority), vec![], std::future::ready(()), |_| ())
     };
     run(Some(dir.path().join("ca.pem"))).await.unwrap();
     assert!(run(None).await.is_err(), "nobody it believes signed that server's certificate");

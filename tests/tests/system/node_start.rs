@@ -3,7 +3,7 @@
 use crate::support::{muster, muster_json};
 use std::process::Command;
 use std::time::Duration;
-use testbed::{children, ports};
+use ops_demo::{children, ports};
 use tests::wait::until;
 
 const PATIENCE: Duration = Duration::from_secs(30);

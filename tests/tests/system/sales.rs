@@ -8,8 +8,8 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
-use testbed::cluster::sales::import;
-use testbed::factory::burn_lot;
+use ops_demo::cluster::sales::import;
+use ops_demo::factory::burn_lot;
 
 /// The command line at this cluster.
 struct CommandLine<'a> {
@@ -125,7 +125,7 @@ async fn until_player_hears(socket: &Path, what: &str, holds: impl Fn(&Value) ->
         Ok(serde_json::from_str(&line)?)
     };
     let is_heard = || Ok(state().is_ok_and(|state| holds(&state)));
-    testbed::wait::until(what, Duration::from_secs(60), is_heard).await.unwrap();
+    ops_demo::wait::until(what, Duration::from_secs(60), is_heard).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -196,7 +196,7 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
         first["expires"].as_u64().unwrap(),
     );
     let change = |verb, flags: &[&str]| desk.license(&[&[verb, id], flags].concat())["license"].take();
-    let days = |license: Value| (license["expires"].as_u64().unwrap() - paid) / control::times::DAY_MILLIS;
+    let days = |license: Value| (license["expires"].as_u64().unwrap() - paid) / ops_present::times::DAY_MILLIS;
 
     let last_day = &events::time::Timestamp::from_millis(paid).to_string()[..10];
     assert_eq!(change("cancel", &["--on", last_day])["expires"], paid);

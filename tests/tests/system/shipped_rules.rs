@@ -1,6 +1,6 @@
 //! After an upgrade, the shipped rules and policies that nobody has edited follow the release.
 
-use control::offline::{Moment, Replay, open_logs, read_keyring};
+use ops_replay::{Moment, Replay, open_logs, read_keyring};
 use events::batch::{Batch, BatchId, stamped};
 use events::ids::{ClusterId, Generation};
 use events::keyring::Keyring;
@@ -17,7 +17,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use testbed::cluster::processes::NodeProcesses;
+use ops_demo::cluster::processes::NodeProcesses;
 
 const FOUNDER: (&str, &str) = ("muster", "shipped with this version; `muster policy adopt` replaces them");
 const OPERATOR: (&str, &str) = ("kim", "tuned");
@@ -47,8 +47,8 @@ fn close(path: &Path) {
 fn copy_of(recorded: &Path) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let file = |name: &str| dir.path().join(name);
-    control::dirs::copy_dir(recorded, dir.path(), |_| false).unwrap();
-    let free = testbed::ports::free(4).unwrap();
+    ops_present::dirs::copy_dir(recorded, dir.path(), |_| false).unwrap();
+    let free = ops_demo::ports::free(4).unwrap();
     for name in ["nodes/1/node.toml", "context.json"] {
         let text = [4222, 7400, 7500, 7600]
             .iter()
@@ -61,7 +61,7 @@ fn copy_of(recorded: &Path) -> tempfile::TempDir {
     close(dir.path());
     let cluster = keyring_in(dir.path()).cluster;
     let authority =
-        control::cluster::certificates::Authority::generate(cluster, control::times::this_year()).unwrap();
+        ops_install::cluster::certificates::Authority::generate(cluster, ops_present::times::this_year()).unwrap();
     let node = authority.certify_node(cluster, 1, "127.0.0.1").unwrap();
     for (name, certified) in [("ca", authority.own()), ("nodes/1/node", &node)] {
         fs::write(file(&format!("{name}.pem")), certified.certificate.as_bytes()).unwrap();

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 use std::process::Command;
 use std::time::Duration;
-use testbed::wait;
-use tests::generated::{GeneratedCluster, answer};
+use ops_demo::wait;
+use tests_lab::generated::cluster::{GeneratedCluster, answer};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_keeps_a_replay_snapshot_from_which_replays_and_back_tests_begin() {

@@ -42,5 +42,5 @@ pub fn ports_of_a_small_cluster() -> [u16; 3] {
 
 /// A free port. The ports at these distances above it are reserved too.
 pub fn free_port(offsets: &[u16]) -> u16 {
-    testbed::ports::free_with_offsets(1, offsets).unwrap()[0].port()
+    ops_demo::ports::free_with_offsets(1, offsets).unwrap()[0].port()
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
-use testbed::service::{AuthorizerProcess, Identity, Site};
+use ops_demo::service::{AuthorizerProcess, Identity, Site};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
@@ -129,8 +129,8 @@ async fn the_spans_of_a_stolen_terminal_and_of_one_revoked_while_off_name_the_ca
         if kind == "activation" {
             let state = home.config().with_file_name("state");
             std::fs::remove_dir_all(&state).unwrap();
-            control::dirs::create_dir(&state).unwrap();
-            control::dirs::close_dir(&state).unwrap();
+            ops_present::dirs::create_dir(&state).unwrap();
+            ops_present::dirs::close_dir(&state).unwrap();
         }
         *agent = home.run().unwrap();
         let attributes =

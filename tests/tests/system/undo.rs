@@ -2,7 +2,7 @@
 
 use crate::support::{CommandOutput, muster};
 use serde_json::Value;
-use tests::generated::AttackedCluster;
+use tests::attacked::AttackedCluster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_command_undoes_automated_actions_on_many_devices_and_a_list_is_applied_in_bulk() {

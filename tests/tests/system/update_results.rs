@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use testbed::agents::{AgentHome, AgentPlan, ReportedEvent, RunningAgent};
-use testbed::cluster::sales::{import, issue_codes};
-use testbed::factory::burn_lot;
-use testbed::programs::Programs;
+use ops_demo::agents::{AgentHome, AgentPlan, ReportedEvent, RunningAgent};
+use ops_demo::cluster::sales::{import, issue_codes};
+use ops_demo::factory::burn_lot;
+use ops_demo::programs::Programs;
 use tests::TemporaryStage;
 use tests::team::{TeamConsole, add_tokens};
 use tests::wait::until;
@@ -81,7 +81,7 @@ impl Terminal {
         let state = self.home.config().with_file_name("state");
         fs::remove_dir_all(&state).unwrap();
         fs::create_dir(&state).unwrap();
-        control::dirs::close_dir(&state).unwrap();
+        ops_present::dirs::close_dir(&state).unwrap();
         self.agent = run(&self.home).await;
     }
 }
@@ -347,7 +347,7 @@ async fn a_scheduled_rollout_starts_early_with_its_canary_and_old_stock_installs
     console.start("").await.unwrap();
     operator.choose_canary(&terminals[0]);
     let last = operator.roll_out(3, &operator.lot_file(), "--requires 2 --phase 1000:0h");
-    let tomorrow = control::times::now().plus_millis(86_400_000);
+    let tomorrow = ops_present::times::now().plus_millis(86_400_000);
     let plan = format!("--start {tomorrow} --first-group lab --first-for 1h --phase 1000:0h");
     let first = operator.roll_out(2, &operator.lot_file(), &plan);
     operator.sees(&last, "old stock", |it| it["obstacles"]["below_required"] == 3).await;

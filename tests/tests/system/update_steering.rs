@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use testbed::agents::AgentHome;
+use ops_demo::agents::AgentHome;
 use tests::wait::until;
 
 /// Installs a hook that fails while a file `full` exists next to the agent's config, and defers while `sale` exists.

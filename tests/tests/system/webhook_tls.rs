@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
 use axum_server::tls_rustls::RustlsConfig;
-use control::cluster::certificates::Authority;
+use ops_install::cluster::certificates::Authority;
 use data_encoding::BASE64;
 use events::ids::ClusterId;
 use hmac::{Hmac, KeyInit, Mac};

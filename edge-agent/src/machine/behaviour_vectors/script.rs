@@ -10,9 +10,9 @@ use super::super::saved::{SavedSession, SavedState};
 use super::super::settings::Settings;
 use super::offered;
 use data_encoding::HEXLOWER;
-use events::envelope::answer::GrantBody;
-use events::envelope::session::EpochBinding;
-use events::envelope::{
+use protocol::envelope::answer::GrantBody;
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::{
     Answer, Directive, ExporterSecret, HeartbeatStatus, ReceivedActivation, ReceivedResume, Refusal,
     RequestDigest, ResumptionSecret, SuiteSet, Ticket, VerdictBody, after_activation, after_resume,
     seal_activation_answer, seal_resume_answer,
@@ -297,7 +297,7 @@ impl<'a> Script<'a> {
         self.sent.as_ref().unwrap().payload.to_vec()
     }
 
-    fn keys(&self) -> events::envelope::SessionKeys {
+    fn keys(&self) -> protocol::envelope::SessionKeys {
         self.secrets[&self.epoch].session_keys(self.world.device(), self.epoch, Suite::Aes256Gcm)
     }
 

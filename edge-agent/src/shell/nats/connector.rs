@@ -12,7 +12,7 @@ use crate::shell::bus::BusError;
 use crate::shell::callout_login::CalloutLogin;
 use crate::shell::config::{Config, NatsConfig};
 use async_nats::{Auth, ServerAddr};
-use events::envelope::time_request;
+use protocol::envelope::time_request;
 use events::text::is_blank;
 use events::time::Timestamp;
 use fileio::text_file::{read_bytes, read_text};

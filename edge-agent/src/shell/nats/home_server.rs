@@ -13,7 +13,7 @@ use crate::platform::boot_clock::sleep;
 use crate::platform::entropy::Entropy;
 use crate::shell::config::Config;
 use async_nats::ServerAddr;
-use events::envelope::ticket::encode_hello;
+use protocol::envelope::ticket::encode_hello;
 use events::ids::{DeviceId, RegionName};
 use rand_core::Rng as _;
 use std::sync::atomic::AtomicU32;

@@ -3,7 +3,7 @@
 use crate::net::ProxySetting;
 use crate::platform::trusted_clock::TrustedClock;
 use crate::update::{HttpClient, HttpError};
-use events::trust_bundle::BUNDLE_BYTES_MAX;
+use protocol::trust_bundle::BUNDLE_BYTES_MAX;
 use std::time::Duration;
 
 /// Leaves room for the armor, even in UTF-16.

@@ -7,7 +7,7 @@ use crate::platform::reserve::is_full;
 use crate::shell::boot::{self, BootError};
 use crate::shell::config::{Config, NatsConfig, NatsServers};
 use events::keyring::ClusterPublic;
-use events::trust_bundle::{BundleError, SignedBundle, TrustBundle};
+use protocol::trust_bundle::{BundleError, SignedBundle, TrustBundle};
 use serde::Serialize;
 use std::sync::Arc;
 use std::{fmt, io};

@@ -2,7 +2,7 @@
 
 use super::record;
 use super::store::TrustStore;
-use events::trust_bundle::{BundleError, SignedBundle};
+use protocol::trust_bundle::{BundleError, SignedBundle};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_blocking};

@@ -8,7 +8,7 @@ use crate::update::HttpClient;
 use ServerAction::{Cut, Firewall, HangsUp, Says, Serve, Status, Whole, WholeCut};
 use events::ids::{LotId, RolloutId};
 use events::time::Timestamp;
-use events::update::UpdateScope;
+use protocol::update::UpdateScope;
 use sha2::{Digest, Sha384};
 use std::fs::{self, File};
 use std::io::Write as _;

@@ -5,7 +5,7 @@ use super::Worker;
 use crate::platform::boot_clock::Instant;
 use crate::update::judge::{Target, judge};
 use crate::update::updater::UpdateEffect;
-use events::update::{Offer, SignedOffer};
+use protocol::update::{Offer, SignedOffer};
 use events::vocabulary::shared::DirectiveId;
 use std::time::Duration;
 

@@ -4,9 +4,9 @@
 use super::Worker;
 use crate::platform::boot_clock::Instant;
 use crate::update::updater::UpdateEffect;
-use events::envelope::UpdateReport;
+use protocol::envelope::UpdateReport;
 use events::limits::UPDATE_WORDS_BYTES_MAX;
-use events::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS};
+use protocol::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS};
 use std::time::Duration;
 
 /// A fault is reported once it has lasted this multiple of the first retry pause, capped by the next constant. Each

@@ -15,7 +15,7 @@ use crate::update::store::{ArtifactFile, Store, artifact};
 use crate::update::stream::Feeder;
 use crate::update::variables::offer_variables;
 use events::ids::RolloutId;
-use events::update::{Offer, UpdateFailure, minutes_until_open};
+use protocol::update::{Offer, UpdateFailure, minutes_until_open};
 use std::io;
 use std::path::Path;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use crate::update::consent::Consent;
 use crate::update::job::{Job, Source, Step};
 use crate::update::journal::JournalError;
 use crate::update::judge::{Target, judge};
-use events::update::{Offer, TerminalPlan, UpdateFailure, UpdateRefusal};
+use protocol::update::{Offer, TerminalPlan, UpdateFailure, UpdateRefusal};
 use std::time::Duration;
 
 /// How long a replaced rollout must wait before it can be accepted again.

@@ -4,7 +4,7 @@
 use super::Worker;
 use crate::update::journal::JournalError;
 use crate::update::updater::UpdateEffect;
-use events::envelope::UpdateReport;
+use protocol::envelope::UpdateReport;
 
 /// The maximum number of verdicts between two attempts. The gap doubles up to this.
 const VERDICTS_MAX: u32 = 64;

@@ -4,7 +4,7 @@ use super::{Worker, kernel_boot};
 use crate::machine::UpdateEvent;
 use crate::update::job::StartOutcome;
 use crate::update::journal::{InstalledVersion, JournalError};
-use events::update::UpdateFailure;
+use protocol::update::UpdateFailure;
 
 impl Worker {
     /// Evaluates the job and the versions in the journal.

@@ -2,7 +2,7 @@
 
 use crate::support::sim::Sim;
 use edge_agent::machine::{AgentEvent, SessionOrigin, Standing, TransmitKind};
-use events::envelope::SuiteSet;
+use protocol::envelope::SuiteSet;
 use events::license::ActivationCode;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Legitimacy, Suite};

@@ -2,7 +2,7 @@
 
 use crate::support::sim::{Fate, Sim};
 use edge_agent::machine::{AgentEvent, HardwareSource, SessionOrigin, Standing, StateSummary, TransmitKind};
-use events::envelope::Directive;
+use protocol::envelope::Directive;
 use events::ids::Generation;
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::{

@@ -1,7 +1,7 @@
 //! Tests full clones, which copy OTP, hardware and state. Two holders of one secret cannot both follow the key ratchet.
 
 use crate::support::sim::Sim;
-use events::envelope::Refusal;
+use protocol::envelope::Refusal;
 use events::vocabulary::rejection::RejectionReason;
 
 /// A terminal that is sending heartbeats, and its clone, which boots `after` milliseconds later.

@@ -7,10 +7,10 @@ use edge_agent::machine::{
 };
 use events::case_notice::CaseNotice;
 use events::case_number::CaseNumber;
-use events::envelope::Directive;
+use protocol::envelope::Directive;
 use events::ids::Generation;
 use events::time::Timestamp;
-use events::update::{UpdateFailure, with_failure};
+use protocol::update::{UpdateFailure, with_failure};
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 
 use crate::support::sim::{Captured, Fate, Manners, Sim};
 use edge_agent::machine::{AgentEvent, TransmitKind};
-use events::envelope::{Header, MessageKind, Refusal};
+use protocol::envelope::{Header, MessageKind, Refusal};
 use events::ids::Sequence;
 use events::vocabulary::rejection::RejectionReason;
 use proptest::prelude::*;

@@ -3,7 +3,7 @@
 
 use crate::support::sim::{Fate, Sim};
 use edge_agent::machine::{AgentEvent, Settings, StateSummary, TransmitKind};
-use events::envelope::RestoreNotice;
+use protocol::envelope::RestoreNotice;
 use events::ids::{ClusterId, Generation};
 use events::vocabulary::rejection::RejectionReason;
 

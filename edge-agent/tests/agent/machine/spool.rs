@@ -4,7 +4,7 @@ use crate::support::rng::SeededRng;
 use crate::support::sim::{Fate, Manners, Sim};
 use crate::support::terminal::Cut;
 use edge_agent::machine::{AgentEvent, StateSummary, TransmitKind};
-use events::envelope::heartbeat::HEARTBEAT_BYTES;
+use protocol::envelope::heartbeat::HEARTBEAT_BYTES;
 use events::vocabulary::heartbeat::{SpooledBody, condition};
 use std::collections::BTreeSet;
 

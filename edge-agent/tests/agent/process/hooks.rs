@@ -52,7 +52,7 @@ async fn hooks_and_the_standing_file_report_the_terminal_status_and_offered_upda
     assert_eq!(standing(&file)["standing"], "full");
     assert_eq!(standing(&file)["device"], terminal.device.to_string());
 
-    let offer = events::envelope::Directive {
+    let offer = protocol::envelope::Directive {
         id: DirectiveId { generation: Generation(1), index: 900, ordinal: 2 },
         kind: OperationKind::OfferUpdate,
         expires: Timestamp::ZERO,

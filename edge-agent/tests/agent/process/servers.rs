@@ -142,7 +142,7 @@ async fn a_server_without_responders_does_not_count_as_consent_to_an_installatio
     let mut running = terminal.run();
     let answer = async |asked: &mut async_nats::Subscriber, offer: Vec<u8>| {
         let request = asked.next().await.unwrap();
-        let answer = events::update::UpdateAnswer { ask_after_millis: 0, offer, plan: None }.encode();
+        let answer = protocol::update::UpdateAnswer { ask_after_millis: 0, offer, plan: None }.encode();
         client.publish(request.reply.unwrap(), answer.into()).await.unwrap();
         client.flush().await.unwrap();
     };

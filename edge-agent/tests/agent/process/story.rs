@@ -2,7 +2,7 @@
 
 use super::agent::Terminal;
 use super::bus::Bus;
-use events::envelope::Directive;
+use protocol::envelope::Directive;
 use events::ids::Generation;
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::condition;

@@ -5,7 +5,7 @@ use super::bus::{Bus, StrictServer, kind_of};
 use crate::https;
 use events::identity::key::SigningKey;
 use events::ids::ClusterId;
-use events::trust_bundle::{ARMOR_LABEL, FIRST_LINE, RegionEndpoints, TrustBundle};
+use protocol::trust_bundle::{ARMOR_LABEL, FIRST_LINE, RegionEndpoints, TrustBundle};
 use futures::StreamExt;
 use serde_json::{Value, json};
 use std::fs;

@@ -6,7 +6,7 @@ use data_encoding::BASE64;
 use events::identity::key::SigningKey;
 use events::ids::{LotId, RolloutId};
 use events::time::Timestamp;
-use events::update::{Offer, UpdateScope};
+use protocol::update::{Offer, UpdateScope};
 use sha2::{Digest, Sha384};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Output;

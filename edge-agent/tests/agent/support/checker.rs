@@ -1,7 +1,7 @@
 //! An independent check for nonce reuse: no key may encrypt two different messages with the same nonce.
 
 use edge_agent::machine::{Transmit, TransmitKind};
-use events::envelope::{Header, MessageKind};
+use protocol::envelope::{Header, MessageKind};
 use std::collections::BTreeMap;
 
 use super::cluster::ModelCluster;

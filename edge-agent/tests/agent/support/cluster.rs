@@ -7,10 +7,10 @@ mod trust;
 
 use edge_agent::machine::TransmitKind;
 use events::case_notice::CaseNotice;
-use events::envelope::answer::GrantBody;
-use events::envelope::resume::ResumeHead;
-use events::envelope::session::EpochBinding;
-use events::envelope::*;
+use protocol::envelope::answer::GrantBody;
+use protocol::envelope::resume::ResumeHead;
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::*;
 use events::identity::key::{DeviceSeed, PreSharedKey, PublicKey, SigningKey};
 use events::ids::{ClusterId, CodeDigest, DeviceId, Epoch, Generation, LogIndex, Sequence};
 use events::keyring::Keyring;
@@ -237,7 +237,7 @@ impl ModelCluster {
         let gated = ticketed.check_mac(&device.pre_shared).map_err(EnvelopeError::reason)?;
         let verified = gated.open(&self.keyring, &device.public).map_err(EnvelopeError::reason)?;
         self.trust.announced.insert(id, verified.offered);
-        self.trust.key_sets.insert(id, events::envelope::activation::key_set_of(bytes).unwrap());
+        self.trust.key_sets.insert(id, protocol::envelope::activation::key_set_of(bytes).unwrap());
         let answer = self.judge_activation(&verified);
         let (nonce, index) = (self.random(), self.index);
         Ok(seal_activation_answer(&verified.exporter, bytes, index, nonce, &answer))
@@ -405,7 +405,7 @@ impl ModelCluster {
         let request = RequestDigest::of(bytes);
         let (words, bundle_version) = (self.words.map(str::to_owned), self.trust.hint(header.device));
         if words.is_some() || bundle_version.is_some() {
-            let trailer = events::envelope::VerdictTrailer { words, bundle_version, service: None };
+            let trailer = protocol::envelope::VerdictTrailer { words, bundle_version, service: None };
             return Ok(keys.seal_verdict_with(&request, nonce, &verdict, &trailer));
         }
         let sealed = match self.later_operation {

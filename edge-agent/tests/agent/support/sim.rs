@@ -6,7 +6,7 @@ use super::factory::{Factory, Unit};
 use super::rng::SeededRng;
 use super::terminal::Terminal;
 use edge_agent::machine::{Command, Now, RequestId, Settings, Transmit, TransmitKind};
-use events::envelope::Refusal;
+use protocol::envelope::Refusal;
 use events::license::ActivationCode;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;

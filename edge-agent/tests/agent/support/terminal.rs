@@ -5,7 +5,7 @@ use super::rng::SeededRng;
 use edge_agent::machine::{
     AgentEvent, BootCheck, Command, Machine, Now, Settings, StateSummary, Transmit, TransmitKind, TrustedKeys,
 };
-use events::envelope::{Header, MessageKind};
+use protocol::envelope::{Header, MessageKind};
 use events::ids::DeviceId;
 use events::keyring::ClusterPublic;
 use events::license::ActivationCode;

@@ -10,11 +10,11 @@ use edge_agent::platform::trusted_clock::TrustedClock;
 use edge_agent::update::{
     Step, UpdateConfig, UpdateEffect, UpdateEvent, UpdateIdentity, UpdateState, Updater, folder, read,
 };
-use events::envelope::HeartbeatStatus;
+use protocol::envelope::HeartbeatStatus;
 use events::identity::key::SigningKey;
 use events::ids::{DeviceId, Epoch, Generation, LotId, RecordDigest, RolloutId, Sequence};
 use events::time::Timestamp;
-use events::update::{Offer, UpdateAnswer, UpdateFailure, UpdateRefusal, UpdateScope};
+use protocol::update::{Offer, UpdateAnswer, UpdateFailure, UpdateRefusal, UpdateScope};
 use events::vocabulary::shared::DirectiveId;
 use sha2::{Digest, Sha384};
 use std::fs;

@@ -2,9 +2,9 @@
 
 use super::*;
 use edge_agent::platform::Millis;
-use events::envelope::UpdateReport;
+use protocol::envelope::UpdateReport;
 use events::ids::Generation;
-use events::update::{REPORT_ACKNOWLEDGEMENT, TerminalPlan};
+use protocol::update::{REPORT_ACKNOWLEDGEMENT, TerminalPlan};
 use events::vocabulary::rollout::UpdateWindow;
 
 impl Bench {

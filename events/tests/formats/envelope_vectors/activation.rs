@@ -4,8 +4,8 @@ use super::by_hand::{self, Hpke, hkdf};
 use super::session::{EpochVector, answer_vector};
 use super::world::{self, Constant, GENERATION};
 use super::{grant, hex};
-use events::envelope::ticket::encode_hello;
-use events::envelope::{
+use protocol::envelope::ticket::encode_hello;
+use protocol::envelope::{
     ActivationBody, Answer, PreparedActivation, RestoreNotice, SuiteSet, Ticket, after_activation,
     seal_activation, seal_activation_answer,
 };
@@ -152,7 +152,7 @@ pub fn granted(sealed: &Sealed) -> EpochVector {
 
 pub fn answers(sealed: &Sealed) -> Value {
     let epoch = granted(sealed);
-    let grant = events::envelope::GrantBody {
+    let grant = protocol::envelope::GrantBody {
         license_token: sealed.body.code.as_ref().map(|_| "header.claims.signature".to_owned()),
         lease: u32::from(sealed.body.code.is_some()),
         generation: GENERATION,

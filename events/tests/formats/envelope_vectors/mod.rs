@@ -13,7 +13,7 @@ mod unsealed;
 mod world;
 
 use data_encoding::HEXLOWER;
-use events::envelope::{
+use protocol::envelope::{
     Answer, GrantBody, ReceivedActivation, ReceivedResume, RequestDigest, open_activation_answer,
     open_resume_answer,
 };

@@ -4,10 +4,10 @@ use super::activation::{self, Sealed};
 use super::by_hand::{self, hkdf, sha384};
 use super::world::{self, GENERATION, at};
 use super::{grant, hex};
-use events::envelope::heartbeat::HeartbeatHead;
-use events::envelope::resume::{ResumeBody, ResumeHead};
-use events::envelope::session::EpochBinding;
-use events::envelope::{
+use protocol::envelope::heartbeat::HeartbeatHead;
+use protocol::envelope::resume::{ResumeBody, ResumeHead};
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::{
     Answer, Directive, GrantBody, HeartbeatStatus, RequestDigest, ResumptionSecret, SuiteSet, VerdictBody,
     after_resume, content_digest, seal_resume, seal_resume_answer,
 };

@@ -4,7 +4,7 @@
 use super::by_hand::{self, hkdf};
 use super::hex;
 use super::world::{self, Constant};
-use events::envelope::{Refusal, TamperReport};
+use protocol::envelope::{Refusal, TamperReport};
 use events::ids::Epoch;
 use events::keyring::Purpose;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};

@@ -1,6 +1,6 @@
 //! The constant inputs of the vectors. Every secret is different, so that a mix-up changes the output.
 
-use events::envelope::Ticket;
+use protocol::envelope::Ticket;
 use events::identity::key::{DeviceSeed, SigningKey};
 use events::identity::lot::{LotSecret, TamperKey};
 use events::ids::{BootId, ClusterId, DeviceId, Generation, LotId, RecordDigest};

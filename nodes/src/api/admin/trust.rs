@@ -9,7 +9,7 @@ use crate::api::writes::write::{author_and_reason, commit};
 use axum::Json;
 use events::ids::Slot;
 use events::keyring::Keyring;
-use events::trust_bundle::{BundleError, SignedBundle, TrustBundle};
+use protocol::trust_bundle::{BundleError, SignedBundle, TrustBundle};
 use events::vocabulary::TrustBundlePublished;
 use nodes_api::{
     Base64, Done, OutdatedQuery, OutdatedTerminal, OutdatedTerminals, PublishBundle, PublishedBundle,

@@ -1,7 +1,7 @@
 //! The accepted API tokens. They follow the node's configuration files, so replacing one needs no restart.
 
 use crate::config::{ApiConfig, ApiToken, ConfigError, NodeConfig, TokenDigest};
-use nodes_common::reloadable::Reloadable;
+use platform::reloadable::Reloadable;
 use std::sync::Arc;
 
 pub(in crate::api) struct Tokens(Reloadable<Arc<[ApiToken]>>);

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use events::keyring::rotation::KeyList;
 use nodes_api::authorizer_status::{AuthorizerStatus, STATUS_INTERVAL};
 use nodes_api::health_issues::TERMINALS_PIN_NEWER_KEYS;
-use nodes_common::ticks;
+use platform::ticks;
 use std::time::Duration;
 
 const SHARE_EVERY: Duration = Duration::from_secs(1);

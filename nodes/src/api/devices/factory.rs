@@ -13,7 +13,7 @@ use events::ids::{Epoch, StationId};
 use events::keyring::Purpose;
 use events::vocabulary::{LotCreated, StationCertified, StationRevoked};
 use nodes_api::{Base64, CertifyStation, CreateLot, Done, Reason, StationAnswer};
-use nodes_common::entropy::EntropyRng;
+use platform::entropy::EntropyRng;
 
 pub(in crate::api) async fn create_lot(
     state: ApiState,

@@ -15,8 +15,8 @@ use events::keyring::Purpose;
 use events::keyring::rotation::KeyList;
 use events::vocabulary::{DeviceProvisioned, Event, HardwareKeyProvisioned};
 use nodes_api::{ImportManifest, ImportReport, RefusalCode, RefusedUnit};
-use nodes_common::crypto_engine::node_engine;
-use nodes_common::entropy::EntropyRng;
+use platform::crypto_engine::node_engine;
+use platform::entropy::EntropyRng;
 use projector::Outcome;
 
 /// Devices per batch, far below the maximum batch size.

@@ -7,7 +7,7 @@ use events::ids::LogIndex;
 use events::keyring::rotation::KeyList;
 use events::license::code::ActivationCode;
 use nodes_api::{PlainCode, RefusalCode};
-use nodes_common::entropy::EntropyRng;
+use platform::entropy::EntropyRng;
 use projector::view::CodeState;
 use zeroize::Zeroizing;
 

@@ -21,7 +21,7 @@ use nodes_api::{
     AutomationView, ClockView, DigestAt, DistanceView, LoadedKey, MemberView, MembershipStatus, NatsView,
     RecentHeartbeats, RegionTerminalsView, Role, Status,
 };
-use nodes_common::key_fingerprints::fingerprints;
+use platform::key_fingerprints::fingerprints;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
 use projector::view::RestoreProgress;

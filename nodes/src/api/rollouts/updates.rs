@@ -13,7 +13,7 @@ use data_encoding::HEXLOWER;
 use events::identity::key::PublicKey;
 use events::ids::{DeviceId, RolloutId};
 use events::limits::{UPDATE_CHOSEN_MAX, UPDATE_PHASES_MAX, UPDATE_WINDOWS_MAX};
-use events::update::{Offer, SignedOffer};
+use protocol::update::{Offer, SignedOffer};
 use events::vocabulary::rollout::{FirstPhase, RolloutPlan};
 use events::vocabulary::{
     Event, StagedUpdatePlanned, UpdateAborted, UpdateCreated, UpdatePaused, UpdatePlanned, UpdateResumed,

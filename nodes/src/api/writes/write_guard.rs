@@ -13,7 +13,7 @@ use crate::api::http::freshness;
 use crate::api::http::refusal::Refused;
 use events::ids::LogIndex;
 use events::time::Timestamp;
-use events::update::SignedOffer;
+use protocol::update::SignedOffer;
 use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::description::{GuardClass, Guarded};
 use events::vocabulary::{Event, WriteGuarded};

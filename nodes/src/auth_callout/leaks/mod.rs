@@ -23,7 +23,7 @@ use events::vocabulary::{ConnectionsLeaked, Event};
 use excess::{OpenConnection, User, excess};
 use futures::StreamExt;
 use listing::Lister;
-use nodes_common::ticks;
+use platform::ticks;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::{AtomicU32, Ordering};

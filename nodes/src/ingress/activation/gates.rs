@@ -14,8 +14,8 @@ use crate::ingress::in_progress::{FirstRequest, JoinResult};
 use crate::ingress::inbound_message::InboundMessage;
 use crate::ingress::parking::WaitCondition;
 use crate::ingress::{AdmissionOutput, WaitState};
-use events::envelope::ReceivedActivation;
-use events::envelope::activation::key_set_of;
+use protocol::envelope::ReceivedActivation;
+use protocol::envelope::activation::key_set_of;
 use events::identity::key::PreSharedKey;
 use events::ids::{DeviceId, Generation, LogIndex, Slot};
 use events::keyring::KeyNumbers;
@@ -224,7 +224,7 @@ impl Gates {
         device: DeviceId,
         view: &View,
     ) -> Result<(PreSharedKey, LogIndex), Failure> {
-        let refused = |error: events::envelope::EnvelopeError| Failure::Refused(error.reason());
+        let refused = |error: protocol::envelope::EnvelopeError| Failure::Refused(error.reason());
         let parsed = ReceivedActivation::parse(&received.payload).map_err(refused)?;
         let heard_after = parsed.ticket().applied;
         self.context.note_foreign_ticket(parsed.ticket(), view.generation);

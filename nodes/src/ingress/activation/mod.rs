@@ -29,9 +29,9 @@ use super::pool::Work;
 use super::settle::{EventWaiter, Moment};
 use crate::bus::Outgoing;
 use bytes::Bytes;
-use events::envelope::activation::key_set_of;
-use events::envelope::session::EpochBinding;
-use events::envelope::{
+use protocol::envelope::activation::key_set_of;
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::{
     ActivationBody, Answer, VerifiedActivation, after_activation, seal_activation_answer,
 };
 use events::identity::key::PublicKey;

@@ -5,7 +5,7 @@ use crate::ingress::WaitState;
 use crate::ingress::buckets::Rate;
 use crate::ingress::queue::Priority;
 use crate::ingress::verified_heartbeat::VerifiedHeartbeat;
-use events::envelope::{HeartbeatStatus, VerdictBody};
+use protocol::envelope::{HeartbeatStatus, VerdictBody};
 use events::ids::Epoch;
 use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::shared::DirectiveId;

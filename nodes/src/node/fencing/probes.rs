@@ -3,8 +3,8 @@
 use crate::bus::{Bus, BusHealth, HISTORY_SUBJECT, Message, Outgoing, Subject};
 use crate::fence::{Fence, Probe};
 use events::keyring::{NumberedKey, TicketKey};
-use nodes_common::shared_keyring::SharedKeyring;
-use nodes_common::ticks;
+use platform::shared_keyring::SharedKeyring;
+use platform::ticks;
 use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::sync::Arc;

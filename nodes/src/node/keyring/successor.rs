@@ -4,7 +4,7 @@ use crate::leader::serving::logged_keys;
 use crate::shared_projector::SharedProjector;
 use events::keyring::rotation::KeyList;
 use events::keyring::{CalloutSecret, Keyring};
-use nodes_common::key_fingerprints::fingerprints;
+use platform::key_fingerprints::fingerprints;
 use nodes_storage::config::StorageConfig;
 use nodes_storage::key_usage::node_file_needing;
 

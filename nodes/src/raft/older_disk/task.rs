@@ -10,7 +10,7 @@ use crate::raft::leadership::vote_for_nobody;
 use crate::raft_types::{LogId, Vote};
 use events::ids::NodeId;
 use futures::future::join_all;
-use nodes_common::ticks;
+use platform::ticks;
 use nodes_storage::backup::RESTORED_FILE;
 use nodes_storage::json_file;
 use openraft::raft::VoteRequest;

@@ -6,7 +6,7 @@ use crate::error::StorageError;
 use crate::replay_snapshots::{PointName, ReplaySnapshots, STARTING_POINTS_FOLDER};
 use crate::tree_index::TREE_FOLDER;
 use events::ids::LogIndex;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use std::fs::File;
 use std::ops::RangeInclusive;
 use std::path::Path;

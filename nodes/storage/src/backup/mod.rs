@@ -77,7 +77,7 @@ use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use events::log::keys::SegmentKeys;
 use events::time::Timestamp;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;

@@ -28,7 +28,7 @@ use events::ids::LogIndex;
 use events::limits::SEGMENT_BYTES_TARGET;
 use events::log::merkle::Frontier;
 use events::log::record::{EntryBody, LogPosition, VoteRecord};
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 

@@ -26,7 +26,7 @@ use events::keyring::rotation::KeyList;
 use events::log::hard_state::HardState;
 use events::log::keys::SegmentKeys;
 use events::time::Timestamp;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

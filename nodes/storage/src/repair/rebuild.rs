@@ -15,7 +15,7 @@ use crate::view::LogEntry;
 use events::ids::LogIndex;
 use events::log::hard_state::HardState;
 use events::log::record::{EntryBody, LogPosition, PurgeFloor, Record, VoteRecord};
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::Arc;

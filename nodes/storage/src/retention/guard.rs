@@ -2,7 +2,7 @@
 
 use super::identity::{AcceptedLoss, ArchiveIdentity};
 use crate::disk::{Disk, DiskFile, DiskLock};
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::path::Path;

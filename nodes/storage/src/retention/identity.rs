@@ -13,7 +13,7 @@ use crate::files::{create_dir_durably, open_if_there};
 use crate::gaps::BACKFILL_FOLDER;
 use crate::{LOG_FOLDER, json_file};
 use events::log::keys::SegmentKeys;
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use crate::files::{read_file, remove_if_there, replace_file};
 use events::ids::LogIndex;
 use events::log::keys::SALT_BYTES;
 use events::log::snapshot::{SNAPSHOT_HEADER_BYTES, SealedSnapshotHeader, SnapshotHeader};
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use std::path::PathBuf;
 
 pub(super) const CHUNKS_PER_FILE: usize = 256;

@@ -26,7 +26,7 @@ use events::keyring::Keyring;
 use events::log::checkpoint_keys::CheckpointKeys;
 use events::log::keys::{SegmentKeys, SegmentKeysError};
 use folder::IndexFolder;
-use nodes_common::shared_keyring::SharedKeyring;
+use platform::shared_keyring::SharedKeyring;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;

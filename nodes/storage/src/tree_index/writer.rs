@@ -11,7 +11,7 @@ use crate::error::StorageError;
 use events::ids::{Generation, LogIndex};
 use events::log::compact_range::CompactRange;
 use events::log::merkle::Frontier;
-use nodes_common::entropy::Entropy;
+use platform::entropy::Entropy;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

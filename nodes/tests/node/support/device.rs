@@ -12,7 +12,7 @@ use events::vocabulary::{
     AbilitiesSeen, CodesIssued, DeviceActivated, DeviceProvisioned, Event, HardwareKeyProven,
     HeartbeatObserved, SessionResumed, StationCertified,
 };
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use sha2::{Digest as _, Sha384};
 use testkit::sample;
 

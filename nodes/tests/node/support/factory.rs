@@ -10,7 +10,7 @@ use events::keyring::ClusterPublic;
 use events::time::Timestamp;
 use events::vocabulary::shared::ComponentKind;
 use nodes_api::{Base64, CertifyStation, CreateLot, ImportManifest};
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use std::ops::RangeInclusive;
 
 pub struct Factory(InMemoryFactory);

@@ -11,7 +11,7 @@ pub mod wire;
 
 use events::ids::ClusterId;
 use events::keyring::Keyring;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use std::time::Duration;
 
 /// Longer than anything here takes; a test that waits so long has failed.

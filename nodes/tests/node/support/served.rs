@@ -127,7 +127,7 @@ pub fn client(authority: &Authority, name: Option<&str>) -> reqwest::Client {
         let identity = reqwest::Identity::from_pem(format!("{certificate}{key}").as_bytes()).unwrap();
         client = client.identity(identity);
     }
-    client.user_agent(nodes_common::USER_AGENT).build().unwrap()
+    client.user_agent(platform::USER_AGENT).build().unwrap()
 }
 
 impl Served {

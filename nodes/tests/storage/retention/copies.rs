@@ -12,7 +12,7 @@ fn a_repaired_segment_replaces_its_old_copy_in_the_archive() {
     let scrub = Scrub { disk: disk.as_disk(), dir: LOG_DIR.into(), keys: keys() };
     let damage = &scrub.run(|| true).unwrap().unwrap().damaged[0];
     let need = note_damage(&*disk.as_disk(), &small(), damage).unwrap();
-    let entropy = Arc::new(nodes_common::entropy::OsEntropy);
+    let entropy = Arc::new(platform::entropy::OsEntropy);
     let mut rebuild = Rebuild::begin(disk.as_disk(), entropy, small(), need, None).unwrap();
     let next = rebuild.next_index() as usize;
     rebuild.take(history[next..].to_vec()).unwrap();

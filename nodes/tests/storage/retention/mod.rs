@@ -357,7 +357,7 @@ fn a_partly_retired_log_whose_rest_is_missing_or_damaged_is_refused_and_repaired
         };
         let need = note_damage(&*disk.as_disk(), &small(), &damage).unwrap();
         assert_eq!((need.from_segment, need.acknowledged), (first, Some(69)));
-        let entropy = Arc::new(nodes_common::entropy::OsEntropy);
+        let entropy = Arc::new(platform::entropy::OsEntropy);
         let mut rebuild = Rebuild::begin(disk.as_disk(), entropy, small(), need, None).unwrap();
         let next = rebuild.next_index() as usize;
         rebuild.take(history[next..].to_vec()).unwrap();

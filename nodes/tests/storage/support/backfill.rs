@@ -2,7 +2,7 @@
 
 use super::mem_disk::MemDisk;
 use super::{LOG_DIR, keys, options};
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::backfill::BackfillLocation;
 use nodes_storage::error::StorageError;
 use nodes_storage::gaps::GapTracker;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use events::ids::ClusterId;
 use events::log::keys::{KeyEncryptionKey, SegmentKeys};
 use events::log::record::{EntryBody, LogPosition, VoteRecord};
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::bootstrap::EmptyLogPolicy;
 use nodes_storage::disk::Disk;
 use nodes_storage::error::{PoisonError, StorageError};

@@ -4,7 +4,7 @@ use super::life::{Planted, open_planted, small};
 use super::mem_disk::MemDisk;
 use super::{entry, reader, vote};
 use events::log::record::VoteRecord;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::error::StorageError;
 use nodes_storage::log_reader::History;
 use nodes_storage::repair::{Rebuild, RepairPlan, note_damage, noted};

@@ -73,31 +73,37 @@ services:
   # link-A-B is the proxy through which region A reaches the hosts of region B.
   link-eu-us:
     <<: *common
+    image: muster-lab:${MUSTER_TAG:-latest}
     networks: { eu: { aliases: [node-us, nats-us] }, us: {} }
     command: ["link", "--round-trip", "30", "7400=real-node-us:7400", "7500=real-node-us:7500", "4222=real-nats-us:4222", "7222=real-nats-us:7222"]
     healthcheck: { disable: true }
   link-us-eu:
     <<: *common
+    image: muster-lab:${MUSTER_TAG:-latest}
     networks: { us: { aliases: [node-eu, nats-eu] }, eu: {} }
     command: ["link", "--round-trip", "30", "7400=real-node-eu:7400", "7500=real-node-eu:7500", "4222=real-nats-eu:4222", "7222=real-nats-eu:7222"]
     healthcheck: { disable: true }
   link-eu-ap:
     <<: *common
+    image: muster-lab:${MUSTER_TAG:-latest}
     networks: { eu: { aliases: [node-ap, nats-ap] }, ap: {} }
     command: ["link", "--round-trip", "80", "7400=real-node-ap:7400", "7500=real-node-ap:7500", "4222=real-nats-ap:4222", "7222=real-nats-ap:7222"]
     healthcheck: { disable: true }
   link-ap-eu:
     <<: *common
+    image: muster-lab:${MUSTER_TAG:-latest}
     networks: { ap: { aliases: [node-eu, nats-eu] }, eu: {} }
     command: ["link", "--round-trip", "80", "7400=real-node-eu:7400", "7500=real-node-eu:7500", "4222=real-nats-eu:4222", "7222=real-nats-eu:7222"]
     healthcheck: { disable: true }
   link-us-ap:
     <<: *common
+    image: muster-lab:${MUSTER_TAG:-latest}
     networks: { us: { aliases: [node-ap, nats-ap] }, ap: {} }
     command: ["link", "--round-trip", "150", "7400=real-node-ap:7400", "7500=real-node-ap:7500", "4222=real-nats-ap:4222", "7222=real-nats-ap:7222"]
     healthcheck: { disable: true }
   link-ap-us:
     <<: *common
+    image: muster-lab:${MUSTER_TAG:-latest}
     networks: { ap: { aliases: [node-us, nats-us] }, us: {} }
     command: ["link", "--round-trip", "150", "7400=real-node-us:7400", "7500=real-node-us:7500", "4222=real-nats-us:4222", "7222=real-nats-us:7222"]
     healthcheck: { disable: true }

@@ -4,8 +4,8 @@ use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::listing::pages;
-use control::output::{Column, table};
+use ops_present::listing::pages;
+use ops_present::output::{Column, table};
 use events::time::Timestamp;
 use nodes_api::endpoint::Endpoint;
 use nodes_api::{CallerAccess, Done, SwitchLogin, endpoints};
@@ -40,7 +40,7 @@ pub(crate) struct LoginArguments {
 pub(crate) async fn run(global: &Global, command: AccessCommand) -> Result<()> {
     match command {
         AccessCommand::Show => global.print(&global.api()?.identity().await?, |own| {
-            let days = control::views::sales::quotas_text(&own.quotas);
+            let days = ops_present::views::sales::quotas_text(&own.quotas);
             let scope =
                 own.reseller.as_ref().map(|name| format!("\nit sells only as {name}; days left: {days}"));
             format!(

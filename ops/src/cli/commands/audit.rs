@@ -3,9 +3,9 @@
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::listing::Listing;
-use control::output::{Column, counted};
-use control::times::{self, TimeRole};
+use ops_present::listing::Listing;
+use ops_present::output::{Column, counted};
+use ops_present::times::{self, TimeRole};
 use events::ids::DeviceId;
 use nodes_api::{AuditQuery, endpoints};
 use nodes_client::exit::usage;

@@ -13,7 +13,7 @@ use nodes_api::RotateAuthorizerKeys;
 use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_client::exit::usage;
-use nodes_common::clock::SystemClock;
+use platform::clock::SystemClock;
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -119,7 +119,7 @@ pub(crate) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
         "muster-authorizer",
         std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim(),
     )?;
-    let (mut terminate, interrupted) = (signal(SignalKind::terminate())?, control::stop::asked()?);
+    let (mut terminate, interrupted) = (signal(SignalKind::terminate())?, ops_present::stop::asked()?);
     let mut server = Server::start(config, &context, Arc::new(SystemClock::new())).await?;
     let mut interrupted = std::pin::pin!(interrupted);
     loop {
@@ -141,7 +141,7 @@ pub(crate) async fn run(global: &Global, arguments: AuthorizerArguments) -> Resu
 }
 
 fn examples() -> impl Iterator<Item = (&'static str, &'static str)> {
-    crate::host::NGINX_SNIPPETS.into_iter().chain([
+    ops_install::host::NGINX_SNIPPETS.into_iter().chain([
         ("Caddyfile", include_str!("../../../deploy/proxies/Caddyfile")),
         ("traefik.yml", include_str!("../../../deploy/proxies/traefik.yml")),
         ("authorizer.toml", include_str!("../../../deploy/authorizer.toml")),

@@ -8,10 +8,10 @@ use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::{end, until_when};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::listing::{Listing, pages};
-use control::offline::Moment;
-use control::output::{Column, agrees, counted, joined, or_dash};
-use control::views::cases::{Selection, group_contents, left_undecided};
+use ops_present::listing::{Listing, pages};
+use ops_present::moment::Moment;
+use ops_present::output::{Column, agrees, counted, joined, or_dash};
+use ops_present::views::cases::{Selection, group_contents, left_undecided};
 use events::case_number::CaseNumber;
 use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
@@ -127,7 +127,7 @@ pub(crate) async fn run(global: &Global, command: CaseCommand) -> Result<()> {
         CaseCommand::List(arguments) => list(global, &arguments).await,
         CaseCommand::Show { case } => {
             let detail = global.api()?.get_whole(endpoints::SHOW_CASE.at(case)).await?;
-            global.show(&detail, |detail| human_detail(detail, control::times::now()))
+            global.show(&detail, |detail| human_detail(detail, ops_present::times::now()))
         }
         CaseCommand::Decide(mut arguments) => match arguments.rule.take() {
             Some(rule) => decide_rule(global, rule, arguments).await,
@@ -414,7 +414,7 @@ fn held_besides(detail: &CaseDetail) -> Option<(DeviceId, Legitimacy)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::example_case;
+    use testkit::views::example_case;
     use serde_json::json;
 
     /// Two hours before the example ends.

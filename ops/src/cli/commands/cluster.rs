@@ -18,14 +18,14 @@ use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::cluster::regions::{NatsHost, Regions, round_trip};
-use control::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init, node_configs};
-use control::output::shell_word;
-use control::times::this_year;
+use ops_install::cluster::regions::{NatsHost, Regions, round_trip};
+use ops_install::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init, node_configs};
+use ops_present::output::shell_word;
+use ops_present::times::this_year;
 use events::ids::RegionName;
 use nodes_api::{DeclareRestore, endpoints};
 use nodes_client::exit::usage;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 
@@ -127,7 +127,7 @@ pub(crate) struct InitArguments {
     #[arg(long = "auth-callout", alias = "gate")]
     gate: bool,
     /// Heartbeat interval of the devices, such as 60s; a plain number means milliseconds
-    #[arg(long = "heartbeat", alias = "heartbeat-ms", value_name = "DURATION", default_value_t = 60_000, value_parser = durations::millis::<u32>)]
+    #[arg(long = "heartbeat", alias = "heartbeat-ms", value_name = "DURATION", default_value_t = 60_000, value_parser = ops_present::times::millis::<u32>)]
     heartbeat_ms: u32,
     /// Directory on each node's host, preferably on a separate disk, to which the node archives its log. The
     /// node removes archived history from its own disk before the disk fills up. Without an archive, a node
@@ -175,7 +175,7 @@ fn run_init(global: &Global, arguments: &InitArguments) -> Result<()> {
     let mut lines = [vec![format!("Cluster {cluster}")], warnings.clone()].concat();
     let mut bundles = None;
     if has_bundles {
-        control::cluster::bundle::trust_client_certificates(&arguments.dir)?;
+        ops_install::cluster::bundle::trust_client_certificates(&arguments.dir)?;
         lines.push(bundle::instructions(bundles.insert(arguments.services.write(&arguments.dir)?)));
         lines.push(format!(
             "Then start the cluster:\n  muster cluster bootstrap --dir {}",
@@ -254,7 +254,7 @@ impl InitArguments {
     /// Sets the options that `--server` stands for.
     fn use_one_host(&mut self, host: &str) {
         (self.host, self.nats_host, self.gate) = (vec![host.to_owned()], vec![host.to_owned()], true);
-        self.archive.get_or_insert_with(|| crate::host::DEFAULT_ARCHIVE.to_owned());
+        self.archive.get_or_insert_with(|| ops_install::host::DEFAULT_ARCHIVE.to_owned());
         self.services.add_host(host);
     }
 

@@ -2,12 +2,12 @@
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use crate::console::{Console, Guard, Team, TeamConfig, set_time_zone};
+use ops_console::{Console, Guard, Team, TeamConfig, set_time_zone};
 use anyhow::Result;
 use clap::Args;
-use control::times::Zone;
+use ops_present::times::Zone;
 use nodes_client::exit::usage;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use tokio::net::TcpListener;
@@ -40,7 +40,7 @@ pub(crate) async fn run(global: &Global, arguments: ConsoleArguments) -> Result<
         bytes_max: 1 << 20,
         report_dropped: |count| nodes_client::stderr::say(&format!("muster: {count} log lines were dropped")),
     });
-    let stop = control::stop::asked()?;
+    let stop = ops_present::stop::asked()?;
     tokio::select! {
         ended = serve(global, arguments) => ended,
         () = stop => Ok(()),

@@ -6,7 +6,7 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::time_text::when;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::output::{counted, joined, shell_word};
+use ops_present::output::{counted, joined, shell_word};
 use events::span::in_words;
 use nodes_api::{CustomerErasure, EraseCustomer, RetentionStatus, endpoints};
 use nodes_client::confirmation::Confirmation;

@@ -1,21 +1,18 @@
 //! `muster dev`: the arguments of the development cluster, and the tools for testing.
 
 mod fleet;
-mod link;
-mod make_log;
-mod redteam;
 mod simulate;
 
 use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::times::now;
+use ops_present::times::now;
 use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
 use std::path::PathBuf;
 use std::time::Duration;
-use testbed::dev::{DevPlan, live, scene};
-use testbed::programs::Fetch;
+use ops_demo::dev::{DevPlan, live, scene};
+use ops_demo::programs::Fetch;
 
 /// Run a development cluster with simulated terminals on this machine
 ///
@@ -45,7 +42,7 @@ pub(crate) struct DevArguments {
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: u64,
     /// With --once: the minimum time for which terminals send heartbeats, in seconds
-    #[arg(long = "for", alias = "seconds", value_name = "DURATION", default_value_t = 30, value_parser = durations::seconds::<u64>)]
+    #[arg(long = "for", alias = "seconds", value_name = "DURATION", default_value_t = 30, value_parser = ops_present::times::seconds::<u64>)]
     seconds: u64,
     /// Random seed that selects which terminals are attacked, and when
     #[arg(long, value_name = "N", default_value_t = 1)]
@@ -66,22 +63,13 @@ pub(crate) struct DevArguments {
 #[derive(Subcommand)]
 enum Tool {
     Simulate(simulate::SimulateArguments),
-    /// Test muster's detection with simulated attacks, on a separate local cluster
-    #[command(subcommand)]
-    Redteam(redteam::RedteamCommand),
     Fleet(fleet::FleetArguments),
-    Link(link::LinkArguments),
-    /// Generate the log of a simulated fleet, for benchmarks
-    MakeLog(make_log::MakeArguments),
 }
 
 pub(crate) async fn run(global: &Global, mut arguments: DevArguments) -> Result<()> {
     match arguments.tool.take() {
         Some(Tool::Simulate(arguments)) => simulate::run(global, &arguments).await,
-        Some(Tool::Redteam(command)) => redteam::run(global, command).await,
         Some(Tool::Fleet(arguments)) => fleet::run(global, arguments).await,
-        Some(Tool::Link(arguments)) => link::run(global, arguments).await,
-        Some(Tool::MakeLog(arguments)) => make_log::run(global, arguments),
         None => run_cluster(global, arguments).await,
     }
 }
@@ -98,7 +86,7 @@ async fn run_cluster(global: &Global, arguments: DevArguments) -> Result<()> {
         Ok(())
     } else {
         let failed = report.not_held.join("; ");
-        Err(answered(CHECK_FAILED, format!("these checks failed: {failed}{}", testbed::wait::load_note())))
+        Err(answered(CHECK_FAILED, format!("these checks failed: {failed}{}", ops_demo::wait::load_note())))
     }
 }
 

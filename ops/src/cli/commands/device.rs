@@ -12,16 +12,16 @@ use crate::cli::shared::lists::named;
 use crate::cli::shared::log_files::warn_of_damage;
 use crate::cli::shared::naming::LabelArguments;
 use crate::cli::shared::options::Global;
-use crate::cli::shared::progress::Progress;
+use ops_present::progress::Progress;
 use crate::cli::shared::time_text::when;
 use crate::cli::shared::{lists, naming, options};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::listing::Listing;
-use control::offline::device_history::device_story;
-use control::offline::{Moment, Span, open_replay, read_keyring};
-use control::output::{Column, or_dash};
-use control::views::search::service_text;
+use ops_present::listing::Listing;
+use ops_replay::device_history::device_story;
+use ops_replay::{Moment, Span, open_replay, read_keyring};
+use ops_present::output::{Column, or_dash};
+use ops_present::views::search::service_text;
 use events::ids::{DeviceId, LotId, RegionName, SourceId};
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use nodes_api::endpoint::Address;
@@ -206,9 +206,9 @@ pub(crate) async fn ask_story<T: DeserializeOwned + Send>(
 fn explain_from_files(global: &Global, arguments: ExplainArguments) -> Result<()> {
     let keyring = read_keyring(&options::keyring_path(global, arguments.keyring)?)?;
     let mut replay = open_replay(&arguments.data, &keyring, Span::WHOLE)?;
-    let mut progress = Progress::new(global, arguments.progress, replay.logs.bytes_total()?);
+    let mut progress = Progress::new(global.format(), arguments.progress, replay.logs.bytes_total()?);
     let (from, until) = (Moment::Index(0), Moment::END);
-    let story = device_story(&mut replay, arguments.device, from, until, |replay| progress.show(replay))?;
+    let story = device_story(&mut replay, arguments.device, from, until, |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?;
     progress.end();
     warn_of_damage(&replay.compensated_damage());
     global.print(&story, human_replayed_story)

@@ -7,8 +7,8 @@ use crate::cli::shared::device_text::human_present;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::output::{Format, or_dash, table};
-use control::views::search::{
+use ops_present::output::{Format, or_dash, table};
+use ops_present::views::search::{
     found_by, license_text, network_text, only_device, search_with_invoices, service_text,
 };
 use nodes_api::{SearchAnswer, SearchResult};

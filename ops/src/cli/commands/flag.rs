@@ -10,9 +10,9 @@ use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::{until_when, when};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::listing::pages::{self, Page};
-use control::listing::with_unknown::PageWithUnknown;
-use control::output::{Table, counted, joined};
+use ops_present::listing::pages::{self, Page};
+use ops_present::listing::with_unknown::PageWithUnknown;
+use ops_present::output::{Table, counted, joined};
 use events::ids::{DeviceId, FlagId, LogIndex, SourceId};
 use events::vocabulary::shared::FlagKind;
 use nodes_api::endpoint::{Address, Endpoint};
@@ -140,7 +140,7 @@ async fn goes_on(api: &Api, flag: FlagId) -> Option<String> {
     let detail: FlagDetail = api.get(endpoints::SHOW_FLAG.at(flag)).await.ok()?;
     let case = detail.case.filter(|case| case.step.is_some() && case.standing != CaseStatus::Ended)?;
     let way_back = case_text::way_back(&case)?;
-    let (number, until) = (case.case, until_when(case.until, control::times::now()));
+    let (number, until) = (case.case, until_when(case.until, ops_present::times::now()));
     Some(format!("\nthe step taken in case {number} stays in force {until}: {way_back}"))
 }
 
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_flag_shows_what_was_counted() {
-        let text = human_detail(&crate::fixtures::flag_with_observation("365 days"));
+        let text = human_detail(&testkit::views::flag_with_observation("365 days"));
         assert!(text.lines().any(|line| line.starts_with("counted") && line.ends_with("365 days")), "{text}");
     }
 }

@@ -10,11 +10,11 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Subcommand;
-use control::offline::read_keyring;
-use control::output::shell_word;
-use control::times::now;
+use ops_replay::read_keyring;
+use ops_present::output::shell_word;
+use ops_present::times::now;
 use data_encoding::HEXLOWER;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use provisioning::ceremony::{
     CLUSTER_PUBLIC_FILE, FACTORY_KEY_FILE, FACTORY_PUBLIC_FILE, UPDATE_KEY_FILE, UPDATE_PUBLIC_FILE,
     cluster_public_text, create_factory_key, create_update_key, load_factory_public,

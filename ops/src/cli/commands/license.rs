@@ -12,7 +12,7 @@ mod set;
 pub(crate) mod statement;
 mod subscription;
 
-use crate::cli::shared::interrupt::Interrupt;
+use ops_present::interrupt::Interrupt;
 use crate::cli::shared::lists::{Changed, Consent, named};
 use crate::cli::shared::naming::LicenseReferenceArguments;
 use crate::cli::shared::options::{Global, Signature};
@@ -20,10 +20,10 @@ use crate::cli::shared::time_text::when;
 use crate::cli::shared::{durations, naming};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::listing::{Listing, pages};
-use control::output::Column;
-use control::times::{self, Unit};
-use control::views::sales::{entitlements_text, license_status};
+use ops_present::listing::{Listing, pages};
+use ops_present::output::Column;
+use ops_present::times::{self, Unit};
+use ops_present::views::sales::{entitlements_text, license_status};
 use events::ids::{CodeBatchId, DeviceId, LicenseId};
 use events::license::code::ActivationCode;
 use events::time::Timestamp;
@@ -35,7 +35,7 @@ use nodes_api::{
 };
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded, is_unsupported, refusal_of, usage};
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use projector::view::{LicenseMove, LicenseState, LicenseView, PlanChange};
 use provisioning::codes::{IssuedCodes, SaleTerms, read_codes};
 use serde::Serialize;
@@ -259,7 +259,7 @@ async fn list(global: &Global, api: &Api, arguments: &ListArguments) -> Result<(
         reference: arguments.reference.clone(),
         ends_before: arguments
             .ends_within
-            .map(|seconds| control::times::now().plus_millis(seconds.saturating_mul(1_000))),
+            .map(|seconds| ops_present::times::now().plus_millis(seconds.saturating_mul(1_000))),
         cancelled: arguments.cancelled.then_some(true),
         order: named(arguments.order.as_deref())?,
         changed_since: arguments.changed.changed_since,
@@ -318,14 +318,14 @@ async fn cancel(global: &Global, api: &Api, arguments: CancelArguments) -> Resul
         .await;
     }
     let Signature { reason, by } = signature;
-    let ends = on.map(|text| times::end(&text, control::times::now(), false)).transpose();
+    let ends = on.map(|text| times::end(&text, ops_present::times::now(), false)).transpose();
     let ends = ends.map_err(|why| usage(format!("--on: {why}")))?;
     let done = change(api, license, endpoints::CANCEL_LICENSE, &CancelLicense { ends, by: Some(by), reason })
         .await?;
     // The fields of version 1 do not describe a license that starts later.
     if done.license.state == LicenseState::Expired
         && !done.duplicate
-        && let Some(ends) = ends.filter(|ends| *ends > control::times::now())
+        && let Some(ends) = ends.filter(|ends| *ends > ops_present::times::now())
     {
         return report(global, &done, &format!("{license} ends {} at the latest", when(ends)));
     }
@@ -382,7 +382,7 @@ async fn with_new_code(
     let is_reissue = endpoint.route == endpoints::REISSUE_LICENSE.route;
     let term_seconds = match (is_reissue, current.paid_until().unwrap_or(current.expires)) {
         (true, _) => current.plan.term_seconds,
-        (_, paid) => paid.millis_since(current.paused_until.unwrap_or_else(control::times::now)) / 1_000,
+        (_, paid) => paid.millis_since(current.paused_until.unwrap_or_else(ops_present::times::now)) / 1_000,
     };
     let (plan, reseller) = (Plan { term_seconds, ..current.plan }, current.reseller);
     let interrupt = Interrupt::watch_write()?;

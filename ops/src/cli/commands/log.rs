@@ -10,10 +10,10 @@ mod verify;
 use crate::cli::shared::moments::{moment, until};
 use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
-use crate::cli::shared::progress::Progress;
+use ops_present::progress::Progress;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::offline::{Erasures, Moment, Span, entries_end, open_near, read_keyring};
+use ops_replay::{Erasures, Moment, Span, entries_end, open_near, read_keyring};
 use events::batch::{BatchId, access, split_stamp};
 use events::ids::{LogIndex, NodeId, Sequence, Slot};
 use events::log::record::EntryBody;
@@ -227,7 +227,7 @@ fn cat(global: &Global, arguments: CatArguments) -> Result<()> {
     let data = [arguments.log.data];
     let mut erasures = None;
     let mut logs = open_near(&data, &keyring, Span { since: from, until })?;
-    let mut progress = Progress::new(global, arguments.log.progress, logs.bytes_total()?);
+    let mut progress = Progress::new(global.format(), arguments.log.progress, logs.bytes_total()?);
     let mut stamp = Timestamp::ZERO;
     while let Some(history) = logs.next_history()? {
         let last = entries_end(&history);

@@ -1,19 +1,19 @@
 //! `muster lot`: production batches of devices.
 
 use crate::cli::shared::answer::fields;
-use crate::cli::shared::interrupt::Interrupt;
+use ops_present::interrupt::Interrupt;
 use crate::cli::shared::lots;
 use crate::cli::shared::options::{Global, factory_dir};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use control::output::{Table, joined, shell_word};
+use ops_present::output::{Table, joined, shell_word};
 use events::identity::fingerprint::ComponentPolicy;
 use events::identity::lot::LotFirmware;
 use events::ids::LotId;
 use events::vocabulary::shared::ComponentKind;
 use nodes_api::{Base64, CreateLot, Done, LotPage, endpoints};
 use nodes_client::Api;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use projector::view::StationView;
 use provisioning::ceremony::{FACTORY_KEY_FILE, load_factory_key};
 use provisioning::lot::{FIRMWARE_FILE, Lot};

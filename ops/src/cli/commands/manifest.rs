@@ -3,8 +3,8 @@
 use crate::cli::shared::options::{Global, factory_public};
 use anyhow::{Context as _, Error, Result};
 use clap::Subcommand;
-use control::output::counted;
-use control::uploads::import_manifest;
+use ops_present::output::counted;
+use ops_present::uploads::import_manifest;
 use events::identity::key::PublicKey;
 use events::identity::lot::DeclarationError;
 use events::identity::manifest::{Manifest, ManifestError};

@@ -5,7 +5,7 @@ use crate::cli::shared::options::Global;
 use anyhow::{Context, Result};
 use clap::{Args, Command};
 use clap_complete::Shell;
-use control::dirs::create_dir;
+use ops_present::dirs::create_dir;
 use nodes_client::files::write_public;
 use std::path::{Path, PathBuf};
 

@@ -3,9 +3,9 @@
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::config::read_node_config;
-use control::output::{Table, or_dash};
-use control::views::health_issues::Survey;
+use ops_install::config::read_node_config;
+use ops_present::output::{Table, or_dash};
+use ops_present::views::health_issues::Survey;
 use events::ids::NodeId;
 use nodes_api::{AddMember, MemberView, MembershipStatus, RemoveMember, endpoints};
 use nodes_client::Api;

@@ -10,11 +10,11 @@ use crate::cli::shared::log_files::{Files, warn_of_damage};
 use crate::cli::shared::moments::{moment, until};
 use crate::cli::shared::options::Global;
 use crate::cli::shared::time_text::when;
-use crate::spent::{Spent, memory_peak_bytes};
+use ops_present::spent::{Spent, memory_peak_bytes};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use control::offline::device_history::{ReplayedHistory, device_story};
-use control::offline::{Moment, Replay, Span};
+use ops_replay::device_history::{ReplayedHistory, device_story};
+use ops_replay::{Moment, Replay, Span};
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
@@ -157,12 +157,12 @@ fn run_replay(global: &Global, files: &Files, window: &Window) -> Result<()> {
     let (mut since, mut story) = (window.since.map(|_| EventCounts::default()), None);
     match window.device {
         Some(device) => {
-            story = Some(device_story(&mut replay, device, from, until, |replay| progress.show(replay))?);
+            story = Some(device_story(&mut replay, device, from, until, |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?);
             since = None;
         }
         None => {
             while let Some(folded) = replay.next_up_to(until)? {
-                progress.show(&replay);
+                progress.read(replay.bytes_passed(), replay.state().applied());
                 if let Some(count) = &mut since
                     && !from.is_after(folded.index, replay.stamp())
                 {
@@ -237,7 +237,7 @@ fn skipped_in_words(skipped: &BTreeMap<u16, u64>) -> Option<String> {
 }
 
 impl EventCounts {
-    fn add(&mut self, folded: &control::offline::ReplayedEntry) -> Result<()> {
+    fn add(&mut self, folded: &ops_replay::ReplayedEntry) -> Result<()> {
         self.first = self.first.or(Some(folded.index));
         let Some((bytes, _)) = &folded.batch else { return Ok(()) };
         let batch = access(bytes).with_context(|| format!("entry {}", folded.index))?;

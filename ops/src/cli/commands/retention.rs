@@ -4,7 +4,7 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::output::{counted, joined};
+use ops_present::output::{counted, joined};
 use events::span::{in_words, read_term};
 use events::text::trim;
 use nodes_api::{ChangeRetention, RetentionAction, RetentionQuery, RetentionStatus, endpoints};

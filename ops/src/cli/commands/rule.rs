@@ -6,15 +6,15 @@ mod tuning;
 use crate::cli::shared::adoption::set_of;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::value_parsers;
-use crate::scenarios;
+use ops_present::scenarios;
 use adopt::AdoptionArguments;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control::dirs::create_dir;
-use control::output::size;
-use control::output::{Table, counted, or_dash};
-use control::times;
-use control::views::scenarios::{shown_status, why_inactive};
+use ops_present::dirs::create_dir;
+use ops_present::output::size;
+use ops_present::output::{Table, counted, or_dash};
+use ops_present::times;
+use ops_present::views::scenarios::{shown_status, why_inactive};
 use nodes_api::TypedSubject;
 use nodes_api::{AllowSubject, ScenarioStanding, ScenariosInForce, endpoints};
 use nodes_client::exit::{CHECK_FAILED, answered, usage};
@@ -282,10 +282,10 @@ fn copy(global: &Global, dir: &Path) -> Result<()> {
 async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
     let AllowArguments { subject, lasts, signature: Signature { reason, by }, .. } = arguments;
     let millis = lasts.map(|lasts| u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX / 2));
-    let until = millis.map(|millis| control::times::now().plus_millis(millis));
+    let until = millis.map(|millis| ops_present::times::now().plus_millis(millis));
     let asked = AllowSubject { subject: subject.to_string(), until, by, reason };
     let done = global.api()?.post(endpoints::ALLOW_SUBJECT, &asked).await?;
-    control::listing::pages::warn(done.warning.as_deref());
+    ops_present::listing::pages::warn(done.warning.as_deref());
     global.print(&done, |done| match until {
         Some(until) => {
             format!("{subject} is exempt from all rules until {until} (log index {})", done.index)

@@ -10,12 +10,12 @@ mod websocket;
 use crate::cli::shared::options::Global;
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use control::nats::{Inbox, NODES, Registry, ServerTls};
-use control::output::Table;
+use ops_install::nats::{Inbox, NODES, Registry, ServerTls};
+use ops_present::output::Table;
 use events::ids::{DeviceId, LotId, RegionName, SourceName};
 use nodes_client::exit::usage;
 use nodes_client::files::read_pem;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 

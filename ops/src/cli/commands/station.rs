@@ -5,14 +5,14 @@ mod terminal;
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::durations;
-use crate::cli::shared::interrupt::Interrupt;
+use ops_present::interrupt::Interrupt;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::lots;
 use crate::cli::shared::options::{Global, factory_dir, factory_public};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use control::output::{counted, joined, shell_word};
-use control::times::now;
+use ops_present::output::{counted, joined, shell_word};
+use ops_present::times::now;
 use events::identity::certificate::CertifiedStation;
 use events::identity::key::PublicKey;
 use events::identity::otp::SealError;
@@ -22,7 +22,7 @@ use nodes_api::{Base64, CertifyStation, Reason, StationAnswer, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, answered, usage};
 use nodes_client::stderr::say;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use provisioning::ceremony::{FACTORY_KEY_FILE, load_cluster_public, load_factory_key, load_factory_public};
 use provisioning::lot::{FIRMWARE_FILE, Lot, load_certificate, load_firmware};
 use provisioning::station::{

@@ -8,8 +8,8 @@ use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::{durations, time_text};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use control::dirs::create_dir;
-use control::output::{Column, joined, table};
+use ops_present::dirs::create_dir;
+use ops_present::output::{Column, joined, table};
 use fileio::atomic_file::NewFile;
 use nodes::config::TokenDigest;
 use nodes_api::{CreateToken, RevokeToken, TOKEN_PREFIX, TokenList, TokenView, endpoints};
@@ -18,7 +18,7 @@ use nodes_client::exit::{REFUSED, coded, explicit_code, usage};
 use nodes_client::files::{read_one_secret, write_public};
 use nodes_client::random::random_text;
 use nodes_client::stderr::say;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -197,7 +197,7 @@ async fn revoke(global: &Global, wanted: &str, Signature { reason, by }: Signatu
     let TokenView { id, name, .. } =
         others.first().or(revoked.last()).ok_or_else(|| coded(REFUSED, unknown))?;
     let done = api.post(endpoints::REVOKE_TOKEN.at(id), &RevokeToken { by: Some(by), reason }).await?;
-    control::listing::pages::warn(done.warning.as_deref());
+    ops_present::listing::pages::warn(done.warning.as_deref());
     global.print(&done, |done| match done.duplicate {
         true => format!("{id} ({name}) was already revoked"),
         false => format!("{id} ({name}) is revoked as of log index {}", done.index),

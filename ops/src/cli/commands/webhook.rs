@@ -4,14 +4,14 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Subcommand;
-use control::config::read_node_config;
-use control::output::Table;
+use ops_install::config::read_node_config;
+use ops_present::output::Table;
 use nodes::config::WebhookConfig;
 use nodes::webhooks::event::CloudEvent;
 use nodes::webhooks::{AttemptResult, Receiver, SigningSecret};
 use nodes_client::exit::{CHECK_FAILED, answered, usage};
-use nodes_common::clock::{Clock, SystemClock};
-use nodes_common::entropy::{Entropy, OsEntropy};
+use platform::clock::{Clock, SystemClock};
+use platform::entropy::{Entropy, OsEntropy};
 use serde::Serialize;
 use std::path::PathBuf;
 

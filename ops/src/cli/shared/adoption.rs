@@ -1,10 +1,10 @@
 //! The preview that an operator sees before adopting rules: which rules change, and which devices they would affect
 //! immediately.
 
-use crate::honest_fleet::HonestFleet;
+use ops_present::honest_fleet::HonestFleet;
 use anyhow::Result;
-use control::output::{Table, agrees};
-use control::views::scenarios::adopted_at;
+use ops_present::output::{Table, agrees};
+use ops_present::views::scenarios::adopted_at;
 use events::ids::LogIndex;
 use nodes_api::endpoint::Endpoint;
 use nodes_api::{Done, Policies, ScenariosInForce, endpoints};
@@ -14,7 +14,7 @@ use projector::scenario::ScenarioSet;
 use projector::view::FlagSubject;
 use projector::{AdoptionPreview, NextStep, StepStart};
 use serde::Serialize;
-use simulation::Rules;
+use ops_simulation::Rules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 
@@ -174,7 +174,7 @@ pub(crate) fn confirmed() -> Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use control::output::joined;
+    use ops_present::output::joined;
     use events::ids::DeviceId;
     use events::vocabulary::shared::OperationKind;
 

@@ -2,7 +2,7 @@
 
 use super::options::Global;
 use anyhow::{Context as _, Result};
-use control::output::{Format, line};
+use ops_present::output::{Format, line};
 use nodes_client::unknown_kinds::MaybeKnown;
 use serde::Serialize;
 

@@ -4,8 +4,8 @@ use super::log_files::{Files, warn_of_damage};
 use super::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::offline::back_test::LogBackTest;
-use control::offline::{Erasures, Moment, SignalStore, Span, horizon_of, open_logs, read_keyring};
+use ops_replay::back_test::LogBackTest;
+use ops_replay::{Erasures, Moment, SignalStore, Span, horizon_of, open_logs, read_keyring};
 use nodes_client::exit::{USAGE, coded};
 use nodes_client::stderr::say;
 use projector::scenario::{BackTestReport, TrialRules, TrialStart};
@@ -62,7 +62,7 @@ pub(crate) fn back_test(
     let (replay, mut progress) = files.open(global, Span { since: Moment::Index(trial.next()), until })?;
     let mut replay = replay.keeping_signals(keyring.customer_key());
 
-    let not_stored = trial.fold(&mut replay, store.as_ref(), |replay| progress.show(replay))?;
+    let not_stored = trial.fold(&mut replay, store.as_ref(), |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?;
     progress.end();
     warn_of_damage(&replay.compensated_damage());
     if let Some(why) = not_stored {
@@ -82,10 +82,10 @@ pub(crate) fn back_test_from_state(
     span: Span,
 ) -> Result<BackTestReport> {
     let (mut replay, mut progress) = files.open(global, span)?;
-    replay.run_before(span, |replay| progress.show(replay))?;
+    replay.run_before(span, |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?;
     let mut trial = LogBackTest::after(replay.state(), rules, span.until);
     let mut replay = replay.keeping_signals(read_keyring(&files.keyring(global)?)?.customer_key());
-    trial.fold(&mut replay, None, |replay| progress.show(replay))?;
+    trial.fold(&mut replay, None, |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?;
     progress.end();
     warn_of_damage(&replay.compensated_damage());
     let report = shown_report(global, files, trial)?;

@@ -3,11 +3,11 @@
 use super::advice_text::advice_text;
 use super::case_text::{human_case, human_ladder};
 use super::time_text::when;
-use control::offline::device_history::ReplayedHistory;
-use control::output::{Table, counted, joined};
-use control::views::holders::{location_of, proof_of};
-use control::views::sales::{entitlements_text, license_status};
-use control::views::search::{firmware_text, service_text};
+use ops_replay::device_history::ReplayedHistory;
+use ops_present::output::{Table, counted, joined};
+use ops_present::views::holders::{location_of, proof_of};
+use ops_present::views::sales::{entitlements_text, license_status};
+use ops_present::views::search::{firmware_text, service_text};
 use events::ids::Epoch;
 use nodes_api::{DeviceDetail, DeviceHistory};
 use projector::view::HolderView;
@@ -46,7 +46,7 @@ pub(crate) fn human_detail(detail: &DeviceDetail) -> String {
         text.push_str(&format!("label         {label}\n"));
     }
     if let Some(service @ Service { action, until, .. }) = &summary.service {
-        let word = if control::views::search::starts_later(service) { ", at" } else { " until" };
+        let word = if ops_present::views::search::starts_later(service) { ", at" } else { " until" };
         let until = until.map(|until| format!("{word} {until}")).unwrap_or_default();
         let action = action.map(|action| format!("; the customer's next step: {action}")).unwrap_or_default();
         text.push_str(&format!("service       {}{until}{action}\n", service_text(Some(service))));
@@ -69,7 +69,7 @@ pub(crate) fn human_detail(detail: &DeviceDetail) -> String {
     for flag in &detail.flags {
         text.push_str(&format!("flag          {}\n", human_flag(flag)));
     }
-    let now = control::times::now();
+    let now = ops_present::times::now();
     detail.cases.iter().for_each(|case| text.push_str(&human_case(case, now)));
     detail.ladders.iter().for_each(|ladder| text.push_str(&human_ladder(ladder)));
     for operation in &detail.operations {
@@ -109,7 +109,7 @@ pub(crate) fn human_replayed_story(story: &ReplayedHistory) -> String {
 /// The current state of a device, the reason for it, and its cases.
 pub(crate) fn human_present(story: &DeviceHistory) -> String {
     let DeviceHistory { summary, explanation, cases, .. } = story;
-    let now = control::times::now();
+    let now = ops_present::times::now();
     let cases: String = cases.iter().map(|case| human_case(case, now)).collect();
     let why = match explanation {
         Some(explanation) => human_explanation(summary, explanation),
@@ -135,7 +135,7 @@ fn human_explanation(summary: &DeviceSummary, explanation: &Explanation) -> Stri
         say("public key", key.key.to_string());
     }
     if let Some(update) = update {
-        let result = update.failure.clone().unwrap_or_else(|| control::output::name_of(&update.state));
+        let result = update.failure.clone().unwrap_or_else(|| ops_present::output::name_of(&update.state));
         say("update", format!("to firmware {} by {}: {result}", update.firmware, update.rollout));
         update.words.iter().for_each(|words| say("update output", words.clone()));
     }

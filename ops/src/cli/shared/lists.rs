@@ -1,12 +1,12 @@
 //! Shared behavior of commands that take a list: the confirmation prompt, progress reporting and signal handling.
 
-use super::interrupt::Interrupt;
+use ops_present::interrupt::Interrupt;
 use super::options::Global;
-use super::progress::Progress;
+use ops_present::progress::Progress;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::exit_code::code_of;
-use control::output::{agrees, counted, joined, lines_in_words, thousands};
+use ops_present::exit_code::code_of;
+use ops_present::output::{agrees, counted, joined, lines_in_words, thousands};
 use events::ids::FlagId;
 use events::time::Timestamp;
 use nodes_api::RefusedStep;
@@ -81,8 +81,8 @@ pub(crate) struct Changed {
     pub descending: bool,
 }
 
-fn changed_since(text: &str) -> Result<Timestamp, control::times::TimeError> {
-    control::times::time(text, control::times::now(), control::times::TimeRole::Since)
+fn changed_since(text: &str) -> Result<Timestamp, ops_present::times::TimeError> {
+    ops_present::times::time(text, ops_present::times::now(), ops_present::times::TimeRole::Since)
 }
 
 /// The value of an API enum that a flag names.
@@ -117,7 +117,7 @@ pub(crate) async fn send_in_parts<'a, T: 'a>(
     let interrupt = Interrupt::watch(
         "part of the list may have been applied; running the command again does not apply it twice",
     )?;
-    let mut progress = Progress::counting(global, !global.json && rows >= LONG_ROWS, rows as u64);
+    let mut progress = Progress::counting(global.format(), !global.json && rows >= LONG_ROWS, rows as u64);
     let mut done = 0;
     let sent = async {
         for part in parts {

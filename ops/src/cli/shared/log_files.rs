@@ -1,10 +1,10 @@
 //! Command-line options that select the log directories to replay, and the code that opens them.
 
 use super::options::Global;
-use super::progress::Progress;
+use ops_present::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::offline::{Moment, Replay, Span, horizon_of, open_replay, read_keyring};
+use ops_replay::{Moment, Replay, Span, horizon_of, open_replay, read_keyring};
 use nodes_client::exit::{USAGE, coded};
 use nodes_client::stderr::say;
 use std::num::NonZero;
@@ -61,7 +61,7 @@ impl Files {
         };
         let mut replay =
             open_replay(data, &keyring, Span { since, ..span })?.skipping_unknown(self.skip_unknown);
-        let progress = Progress::new(global, self.progress, replay.logs.bytes_total()?);
+        let progress = Progress::new(global.format(), self.progress, replay.logs.bytes_total()?);
         if self.threads() > 1 {
             replay = replay.reading_ahead()?;
         }

@@ -4,8 +4,8 @@ use super::lists::{Consent, ROWS_UNASKED_MAX, by_reason, read_rows, send_in_part
 use super::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::exit_code::code_of;
-use control::output::counted;
+use ops_present::exit_code::code_of;
+use ops_present::output::counted;
 use events::ids::{DeviceId, LicenseId};
 use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::text::bare;

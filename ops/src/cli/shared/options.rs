@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
-use control::output::Format;
+use ops_present::output::Format;
 use nodes::certificate_ends::{Nearness, Validity};
 use nodes_client::Api;
 use nodes_client::context::{ClientCertificate, Context};
@@ -57,7 +57,7 @@ impl Global {
                 .iter()
                 .copied()
                 .chain(context)
-                .map(control::output::shell_word)
+                .map(ops_present::output::shell_word)
                 .collect::<Vec<_>>()
                 .join(" ")
         )
@@ -87,7 +87,7 @@ pub(crate) fn keyring_path(global: &Global, named: Option<PathBuf>) -> Result<Pa
 /// Warns the user during the last month of a certificate's validity. An unreadable file is reported where it is used.
 pub(crate) fn warn_before_end(client: &ClientCertificate) {
     let (chain, now) =
-        (nodes::tls::certificates(&client.certificate).unwrap_or_default(), control::times::now());
+        (nodes::tls::certificates(&client.certificate).unwrap_or_default(), ops_present::times::now());
     let own = chain.first().and_then(|certificate| Validity::of(certificate));
     if let Some(own) = own.filter(|own| own.nearness(now) != Nearness::Far) {
         let (file, end) = (client.certificate.display(), own.in_words(now));

@@ -1,6 +1,6 @@
 //! Reads and validates the rule and policy files given on the command line.
 
-use crate::scenarios::{self, at};
+use ops_present::scenarios::{self, at};
 use anyhow::Result;
 use nodes_client::exit::usage;
 use nodes_client::files::read_toml;

@@ -10,8 +10,8 @@
 
 use super::lots;
 use anyhow::Result;
-use control::listing::pages;
-use control::views::search::search;
+use ops_present::listing::pages;
+use ops_present::views::search::search;
 use events::ids::{CodeBatchId, DeviceId, FlagId, IdError, LicenseId, LotId, RolloutId, StationId};
 use nodes_api::{FoundBy, LotPage, SearchAnswer, SearchResult, endpoints};
 use nodes_client::Api;

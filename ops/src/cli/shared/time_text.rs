@@ -1,6 +1,6 @@
 //! Formats timestamps for terminal output. A zero timestamp means "never" or "no end".
 
-use control::times::from_now;
+use ops_present::times::from_now;
 use events::time::Timestamp;
 
 pub(crate) fn when(stamp: Timestamp) -> String {

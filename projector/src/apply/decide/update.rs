@@ -14,7 +14,7 @@ use crate::state::update::{ActiveRollout, RolloutEnd, UpdateResult};
 use crate::vocabulary::RolloutEnding;
 use events::ids::Epoch;
 use events::time::Timestamp;
-use events::update::cohort;
+use protocol::update::cohort;
 
 /// A phase that is waiting for results counts as stalled once its duration has passed a second time, but no sooner than
 /// this.

@@ -15,7 +15,7 @@ use events::ids::{DeviceId, LotId, RolloutId};
 use events::limits::{
     GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX, UPDATE_WINDOWS_MAX, UPDATE_WORDS_BYTES_MAX,
 };
-use events::update::{Offer, UpdateFailure, failure_in};
+use protocol::update::{Offer, UpdateFailure, failure_in};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::rollout::{RolloutPlan, UpdateWindow};
 use events::vocabulary::{DeviceGroupChanged, UpdatePlanned, UpdatePushed, UpdateReported, UpdateRetried};

@@ -12,7 +12,7 @@ use crate::state::row::Row;
 use crate::state::update::{BOOT_CHECK_FAILED, Rollout, UpdateAttempt, UpdateResult};
 use events::ids::DeviceId;
 use events::time::{DAY_MILLIS, Timestamp};
-use events::update::UpdateFailure;
+use protocol::update::UpdateFailure;
 use events::vocabulary::TerminalReinstalled;
 use events::vocabulary::heartbeat::condition;
 

@@ -16,7 +16,7 @@ use crate::vocabulary::{DirectiveView, RolloutEnding, RolloutStatus};
 use events::ids::RolloutId;
 use events::limits::UPDATE_PHASES_MAX;
 use events::time::Timestamp;
-use events::update::{Offer, PERMILLE, SignedOffer, failure_in};
+use protocol::update::{Offer, PERMILLE, SignedOffer, failure_in};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
 use events::vocabulary::update::RolloutRules;
@@ -110,10 +110,10 @@ impl Step<'_> {
             return Err(Decline::Malformed);
         }
         let known = match &offer.scope {
-            events::update::UpdateScope::Lots(lots) => {
+            protocol::update::UpdateScope::Lots(lots) => {
                 lots.iter().all(|lot| self.state.lots.contains_key(lot))
             }
-            events::update::UpdateScope::Sku(sku) => self.state.lots.values().any(|lot| lot.sku == *sku),
+            protocol::update::UpdateScope::Sku(sku) => self.state.lots.values().any(|lot| lot.sku == *sku),
         };
         if !known {
             return Err(Decline::UnknownLot);

@@ -15,7 +15,7 @@ use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{CodeDigest, DeviceId, LicenseId, LogIndex, Slot, SourceId, StationId};
 use events::time::Timestamp;
-use events::update::SignedOffer;
+use protocol::update::SignedOffer;
 use events::vocabulary::description::Guarded;
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::{Legitimacy, OperationKind};

@@ -21,7 +21,7 @@ const ROWS: &[Row] = &[
     Size(EVENTS, "LARGE_FILE_BYTES_MAX",
         "Size of a list, manifest or proof", "About two million IDs; split longer lists"),
     Size("provisioning/src/table.rs", "RECORD_BYTES_MAX", "Length of a row in a list", ""),
-    Size("ops/src/console/mod.rs", "FORM_BYTES_MAX", "Size of a console form, including uploads", ""),
+    Size("ops/console/src/lib.rs", "FORM_BYTES_MAX", "Size of a console form, including uploads", ""),
     Count(EVENTS, "MANIFEST_ENTRIES_MAX",
         "Units per manifest", "`station export` reports how many remain for the next manifest"),
 
@@ -106,9 +106,9 @@ const ROWS: &[Row] = &[
     Section("Cluster and tools"),
     Count("nodes/src/config/check.rs", "MEMBERS_MAX", "Cluster members", ""),
     Count("nodes/src/config/webhooks.rs", "WEBHOOKS_MAX", "Webhooks", ""),
-    Count("testbed/src/generated/mod.rs", "DEVICES_MAX", "Devices in `dev make-log`", "About 14 GB"),
-    Count("testbed/src/generated/mod.rs", "HEARTBEATS_MAX", "Heartbeats in `dev make-log`", "About 2 TB"),
-    Count("control/src/offline/export/csv_sheet.rs", "CELL_LENGTH_MAX",
+    Count("tests/lab/src/generated/mod.rs", "DEVICES_MAX", "Devices in `muster-lab make-log`", "About 14 GB"),
+    Count("tests/lab/src/generated/mod.rs", "HEARTBEATS_MAX", "Heartbeats in `muster-lab make-log`", "About 2 TB"),
+    Count("ops/replay/src/export/csv_sheet.rs", "CELL_LENGTH_MAX",
         "Characters per cell in `replay export --spreadsheet`", "Longer lists are truncated, but only with this flag"),
 ];
 

@@ -7,7 +7,7 @@ use nodes_client::Api;
 use projector::view::{LicenseState, LicenseView};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
-use testbed::dev::stage::Stage;
+use ops_demo::dev::stage::Stage;
 use tests::wait::until_true;
 
 /// A user whose only role is support.
@@ -142,7 +142,7 @@ impl Calls {
 
     async fn cancel(&self, desk: &mut impl Desk) {
         let day =
-            control::times::now().plus_millis(30 * control::times::DAY_MILLIS).to_string()[..10].to_owned();
+            ops_present::times::now().plus_millis(30 * ops_present::times::DAY_MILLIS).to_string()[..10].to_owned();
         desk.find(&label(4));
         says(
             &desk.confirm("Cancel the license", &[("until", &day), ("reason", "moves abroad")]),
@@ -214,7 +214,7 @@ impl Calls {
         body["by"] = json!("ada");
         // The nodes may still elect a leader after their restart. Each of these writes may be repeated.
         until_true(path, async || match self.api.post::<_, Value>(path, &body).await {
-            Err(error) if control::exit_code::code_of(&error) == nodes_client::exit::UNREACHABLE => false,
+            Err(error) if ops_present::exit_code::code_of(&error) == nodes_client::exit::UNREACHABLE => false,
             answer => answer.map(|_| true).unwrap(),
         })
         .await;

@@ -2,7 +2,7 @@
 //! checks the status on a real agent's socket.
 
 use super::calls::{Calls, Desk, code_in, finds, label, says};
-use control::times::{DAY_MILLIS, now};
+use ops_present::times::{DAY_MILLIS, now};
 use events::ids::GATE;
 use events::time::Timestamp;
 use nodes_api::{CodeFate, CodesDone};
@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
-use testbed::agents::{AgentHome, RunningAgent};
-use testbed::cluster::sales::import;
-use testbed::dev::stage::Stage;
-use testbed::factory::burn_lot;
+use ops_demo::agents::{AgentHome, RunningAgent};
+use ops_demo::cluster::sales::import;
+use ops_demo::dev::stage::Stage;
+use ops_demo::factory::burn_lot;
 use tests::wait::until_true;
 
 pub(crate) const PEOPLE: [(&str, &str); 5] = [
@@ -98,7 +98,7 @@ impl Subscriptions {
             terminals.push(terminal);
         }
         let plan =
-            testbed::agents::AgentPlan { firmware: burned.firmware.clone(), ..stage.agent_plan.clone() };
+            ops_demo::agents::AgentPlan { firmware: burned.firmware.clone(), ..stage.agent_plan.clone() };
         for spare in &burned.terminals {
             let at = calls.boxes.len();
             calls.boxes.push(spare.device);

@@ -85,9 +85,9 @@ fn every_action_and_reason_has_an_example_a_schema_and_a_row_in_the_reference() 
 
 #[test]
 fn the_console_words_every_action_and_reason_without_commands() {
-    let advice = all_advice().into_iter().map(|action| ops::console::advice_text(&[action], NODE_SENTENCE));
+    let advice = all_advice().into_iter().map(|action| ops_console::advice_text(&[action], NODE_SENTENCE));
     let now = Timestamp::from_millis(1_790_000_000_000);
-    let reasons = all_reasons().into_iter().map(|reason| ops::console::reason_text(&reason, None, now));
+    let reasons = all_reasons().into_iter().map(|reason| ops_console::reason_text(&reason, None, now));
     for text in advice.chain(reasons).map(|markup| markup.into_string()) {
         assert!(text.contains(char::is_uppercase), "{text}");
         assert!(!["`", "muster", "{", "<code", NODE_SENTENCE].iter().any(|it| text.contains(it)), "{text}");
@@ -132,7 +132,7 @@ fn both_clients_show_the_sentence_of_an_older_or_a_newer_node() {
     for sent in [json!([]), newer] {
         let advice: Vec<Advice> = serde_json::from_value(sent).unwrap();
         assert_eq!(ops::cli::advice_text(&advice, NODE_SENTENCE), NODE_SENTENCE);
-        assert_eq!(ops::console::advice_text(&advice, NODE_SENTENCE).into_string(), NODE_SENTENCE);
+        assert_eq!(ops_console::advice_text(&advice, NODE_SENTENCE).into_string(), NODE_SENTENCE);
     }
     let reason: Value = json!({ "reason": "eclipsed", "until": "dawn" });
     assert_eq!(serde_json::from_value::<Reason>(reason).unwrap(), Reason::Other);

@@ -8,7 +8,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
-use testbed::wait;
+use ops_demo::wait;
 use testkit::http;
 
 /// Keeps its connections open. It answers `/hold…` only once that path is released, and closes the connection at `/drop`.

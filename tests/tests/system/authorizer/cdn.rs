@@ -3,8 +3,8 @@
 use super::{PATIENCE, Protected};
 use serde_json::Value;
 use std::time::{Duration, Instant};
-use testbed::service::Player;
-use testbed::wait;
+use ops_demo::service::Player;
+use ops_demo::wait;
 
 /// More than a rule needs to raise a flag.
 const REPORTS: u64 = 8;

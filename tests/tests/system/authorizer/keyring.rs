@@ -2,12 +2,12 @@
 
 use super::{PATIENCE, Protected};
 use crate::released::programs::released;
-use control::offline::read_keyring;
+use ops_replay::read_keyring;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
-use testbed::service::AuthorizerProcess;
-use testbed::wait;
+use platform::entropy::{EntropyRng, OsEntropy};
+use ops_demo::service::AuthorizerProcess;
+use ops_demo::wait;
 use tests::wait::until_true;
 
 impl Protected {
@@ -54,7 +54,7 @@ async fn a_retired_stolen_key_does_not_return_with_an_old_disk_and_keyring() {
     let (data, copy) = (file.with_file_name("nodes/1/data"), site.staged.dir.path().join("copy"));
     let stolen = std::fs::read(&file).unwrap();
     site.staged.stage.cluster.kill(1).unwrap();
-    control::dirs::copy_dir(&data, &copy, |_| false).unwrap();
+    ops_present::dirs::copy_dir(&data, &copy, |_| false).unwrap();
     site.staged.stage.cluster.launch().await.unwrap();
 
     site.play_through_a_theft().await;

@@ -4,8 +4,8 @@ use super::{PATIENCE, Protected};
 use crate::streaming::{Connection, WEBSOCKET, start_service};
 use std::net::SocketAddr;
 use std::time::Duration;
-use testbed::service::{Identity, Player};
-use testbed::wait;
+use ops_demo::service::{Identity, Player};
+use ops_demo::wait;
 
 impl Protected {
     /// Restarts both authorizers with more settings. The first relays streams, at the returned address.
@@ -14,7 +14,7 @@ impl Protected {
     }
 
     pub(super) async fn with_routes(settings: &str, routes: &str) -> (Self, SocketAddr) {
-        let (mut site, free) = (Protected::start(1).await, testbed::ports::free(2).unwrap());
+        let (mut site, free) = (Protected::start(1).await, ops_demo::ports::free(2).unwrap());
         let relay = format!(
             "relay.listen = '{}'\nrelay.upstream = '{}'\nrelay.routes = {{ '/down/' = '{}', {routes} }}\nrelay.peers = ['{}']",
             free[0],

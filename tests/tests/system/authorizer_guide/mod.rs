@@ -286,7 +286,7 @@ impl Guide {
 }
 
 fn free_addresses<const N: usize>() -> [String; N] {
-    let free = testbed::ports::free(N).unwrap();
+    let free = ops_demo::ports::free(N).unwrap();
     std::array::from_fn(|at| free[at].to_string())
 }
 

@@ -62,7 +62,7 @@ fn every_frame_arrives_across_renewals_a_restart_and_a_key_rotation_until_the_de
 #[test]
 fn nginx_fails_no_request_while_authorizers_restart_in_turn_or_hang() {
     let Some(mut guide) = Guide::set_up("") else { return };
-    let (Guide { shell, authorizer, site, .. }, second) = (&mut guide, testbed::ports::free(1).unwrap()[0]);
+    let (Guide { shell, authorizer, site, .. }, second) = (&mut guide, ops_demo::ports::free(1).unwrap()[0]);
     shell.run(FUNCTIONS);
     let reload_nginx = "kill '%?nginx.conf' && wait '%?nginx.conf'
         nginx -p \"$PWD/site\" -c nginx.conf -g 'daemon off;' >nginx.log 2>&1 &

@@ -156,7 +156,7 @@ fn a_moved_keyring_returns_only_with_the_configuration_that_names_it() {
 #[test]
 fn an_outdated_directory_needs_consent_even_with_a_higher_serial_number() {
     let site = Site::installed();
-    control::dirs::copy_dir(&site.path("cluster"), &site.path("outdated"), |_| false).unwrap();
+    ops_present::dirs::copy_dir(&site.path("cluster"), &site.path("outdated"), |_| false).unwrap();
     site.json("cluster replace-token --dir cluster");
     site.update(&[]);
     for serial in 2..5 {

@@ -10,8 +10,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use testbed::children::{Child, spawn};
-use testbed::cluster::processes::NodeProcesses;
+use ops_demo::children::{Child, spawn};
+use ops_demo::cluster::processes::NodeProcesses;
 
 pub struct Site {
     pub servers: Vec<Child>,
@@ -24,7 +24,7 @@ impl Site {
     /// Writes the files of a cluster with two NATS servers.
     pub fn init(options: &str) -> Site {
         let dir = tempfile::tempdir().unwrap();
-        control::dirs::close_dir(dir.path()).unwrap();
+        ops_present::dirs::close_dir(dir.path()).unwrap();
         let [one, two, peers, api] =
             [[2_000, 3_000], [2_000, 3_000], [1, 2], [1, 2]].map(|offsets| free_port(&offsets));
         let site = Site {
@@ -90,7 +90,7 @@ impl Site {
     }
 
     pub fn write(&self, file: &str, text: &str) {
-        control::dirs::create_dir(self.path(file).parent().unwrap()).unwrap();
+        ops_present::dirs::create_dir(self.path(file).parent().unwrap()).unwrap();
         nodes_client::files::write_secret(&self.path(file), text.as_bytes()).unwrap();
     }
 
@@ -117,7 +117,7 @@ impl Site {
 
     pub async fn login(&self, at: usize, user: &str, password: &str) -> Client {
         let attempt = async || Ok(self.try_login("127.0.0.1", at, user, password).await);
-        testbed::wait::answer(&format!("{user} logs in"), Duration::from_secs(60), attempt).await.unwrap()
+        ops_demo::wait::answer(&format!("{user} logs in"), Duration::from_secs(60), attempt).await.unwrap()
     }
 }
 

@@ -147,11 +147,11 @@ fn a_unit_that_was_provisioned_with_a_clock_ahead_does_not_date_later_ones() {
     factory_with_quota(dir, "9");
     assert!(with_clock(dir, &library, "+20d", &on(dir, "burn", "one")).output().unwrap().status.success());
     for (board, warns) in [("two", true), ("three", false)] {
-        let before = control::times::now();
+        let before = ops_present::times::now();
         let burned = muster(dir, &[&on(dir, "burn", board)[..], &["--json"]].concat());
         let answer: Value = serde_json::from_str(&burned.stdout).unwrap();
         let at: events::time::Timestamp = serde_json::from_value(answer["at"].clone()).unwrap();
-        assert!((before..=control::times::now()).contains(&at), "{at}");
+        assert!((before..=ops_present::times::now()).contains(&at), "{at}");
         assert_eq!(burned.stderr.contains("Check the clock"), warns, "{}", burned.stderr);
     }
 }

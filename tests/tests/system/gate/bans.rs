@@ -2,8 +2,8 @@
 
 use super::support::{PATIENCE, REGION, World, by_key};
 use async_nats::{ConnectOptions, Event};
-use events::envelope::ticket::encode_hello;
-use events::envelope::{Refusal, Ticket};
+use protocol::envelope::ticket::encode_hello;
+use protocol::envelope::{Refusal, Ticket};
 use events::ids::SourceId;
 use events::keyring::CalloutSecret;
 use events::vocabulary::operation::Cause;
@@ -11,7 +11,7 @@ use futures::StreamExt;
 use nodes::auth_callout::SourcePasswords;
 use nodes_api::{AdoptPolicies, BanPage, BanSource, Done, UnbanSource};
 use std::time::{Duration, Instant};
-use testbed::cluster::sources::crowd_by_gate;
+use ops_demo::cluster::sources::crowd_by_gate;
 use tokio::time::timeout;
 
 /// The time limit for closing a connection after the ban.

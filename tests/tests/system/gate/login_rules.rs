@@ -1,6 +1,6 @@
 //! The nftables rules against login floods. Each test runs itself again in a network namespace of its own.
 
-use control::nats::LoginRules;
+use ops_install::nats::LoginRules;
 use std::net::{IpAddr, SocketAddr};
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -2,8 +2,8 @@
 
 use super::support::{PATIENCE, REGION, World, by_auth, by_key, signed};
 use async_nats::Auth;
-use events::envelope::Ticket;
-use events::envelope::ticket::encode_hello;
+use protocol::envelope::Ticket;
+use protocol::envelope::ticket::encode_hello;
 use events::identity::nkey::NatsKey;
 use futures::StreamExt;
 use std::sync::{Arc, Mutex};

@@ -4,7 +4,7 @@ use super::support::World;
 use super::terminals::boot;
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
-use testbed::cluster::sales::issue_codes;
+use ops_demo::cluster::sales::issue_codes;
 use testkit::mmdb::database;
 use tests::wait::until_true;
 
@@ -55,7 +55,7 @@ async fn a_damaged_database_is_reported_while_rules_and_searches_use_its_last_ve
     std::fs::write(&file, "<html>Quota exceeded</html>").unwrap();
     database_becomes(&world, false).await;
 
-    let until = control::times::now().plus_millis(3_600_000);
+    let until = ops_present::times::now().plus_millis(3_600_000);
     let allow = json!({ "subject": "127.0.3.99", "until": until, "by": "kim", "reason": "our office" });
     let _: Value = world.cluster.api.post("/v1/allowances", &allow).await.unwrap();
     for network in 1..=3 {

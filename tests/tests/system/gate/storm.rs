@@ -4,10 +4,10 @@ use super::support::{PATIENCE, World};
 use serde_json::Value;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use testbed::agents::{AgentHome, AgentPlan};
-use testbed::cluster::sales::issue_codes;
-use testbed::cluster::sources;
-use tests::bench::logins::{LoginsPlan, run_in};
+use ops_demo::agents::{AgentHome, AgentPlan};
+use ops_demo::cluster::sales::issue_codes;
+use ops_demo::cluster::sources;
+use tests_bench::logins::{LoginsPlan, run_in};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn terminals_that_reconnect_at_once_are_all_admitted_and_others_get_verdicts_meanwhile() {
@@ -52,7 +52,7 @@ async fn an_agent_stores_the_login_spread_that_a_node_sends() {
         let mut agent = home.run().unwrap();
         let before = agent.acknowledged(home.device).unwrap().len();
         let is_heard = || Ok(agent.acknowledged(home.device)?.len() > before + 1);
-        testbed::wait::until("two verdicts", PATIENCE, is_heard).await.unwrap();
+        ops_demo::wait::until("two verdicts", PATIENCE, is_heard).await.unwrap();
         agent.stop().await.unwrap();
     }
 }

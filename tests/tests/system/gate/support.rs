@@ -8,9 +8,9 @@ use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-pub use testbed::cluster::REGION;
-use tests::auth_callout::CalloutStage;
-pub use tests::auth_callout::{Terminal, signed};
+pub use ops_demo::cluster::REGION;
+use tests_lab::auth_callout::CalloutStage;
+pub use tests_lab::auth_callout::{Terminal, signed};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

@@ -1,17 +1,17 @@
 //! A terminal in a network that allows only HTTPS.
 
 use crate::support::{muster, muster_json};
-use control::cluster::certificates::Authority;
+use ops_install::cluster::certificates::Authority;
 use events::ids::ClusterId;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use testbed::agents::{AgentHome, AgentPlan, ReportedEvent};
-use testbed::cluster::nats::{Permissions, User};
-use testbed::cluster::sales::issue_codes;
-use testbed::cluster::sources::terminal_at_gate;
-use testbed::{children, ports};
-use tests::auth_callout::CalloutStage;
+use ops_demo::agents::{AgentHome, AgentPlan, ReportedEvent};
+use ops_demo::cluster::nats::{Permissions, User};
+use ops_demo::cluster::sales::issue_codes;
+use ops_demo::cluster::sources::terminal_at_gate;
+use ops_demo::{children, ports};
+use tests_lab::auth_callout::CalloutStage;
 
 fn insert_after(file: &Path, after: &str, line: &str) {
     let text = fs::read_to_string(file).unwrap();

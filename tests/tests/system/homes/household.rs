@@ -11,9 +11,9 @@ use events::vocabulary::{
 };
 use projector::view::{FlagSubject, HolderView};
 use projector::{CaseStatus, CaseView, DeviceView};
-use simulation::{Chance, DrivenFleet, Identity, Rules};
+use ops_simulation::{Chance, DrivenFleet, Identity, Rules};
 use std::net::{IpAddr, Ipv4Addr};
-use testbed::simulated::{Edge, NodeApi, network_digest};
+use tests_lab::simulated::{Edge, NodeApi, network_digest};
 
 pub const OWNER: usize = 0;
 pub const HOME: u8 = 1;
@@ -196,7 +196,7 @@ impl Household {
     }
 
     /// Restores a backup. The authorizer keeps its state.
-    pub fn restore(&mut self, backup: &simulation::Backup) {
+    pub fn restore(&mut self, backup: &ops_simulation::Backup) {
         self.fleet.skip_seconds(1);
         self.fleet.restore(backup, (self.fleet.now().as_millis() / 1_000) as u32);
         self.api.serve(&self.fleet).unwrap();

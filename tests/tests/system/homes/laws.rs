@@ -3,7 +3,7 @@
 use super::household::Customer::{WithCode, WithoutCode};
 use super::household::{ABROAD, HOME, HOUR, Household, MINUTE, OWNER};
 use super::rulings::{REFUSED_WITHIN, with_refused_copy};
-use simulation::Rules;
+use ops_simulation::Rules;
 
 #[test]
 fn a_copy_that_resets_and_restarts_takes_nothing_from_a_home() {

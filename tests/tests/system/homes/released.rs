@@ -7,7 +7,7 @@ use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Factor, OperationKind};
 use events::vocabulary::{ChallengeOrdered, OperationOrdered, StepApproved};
-use simulation::Chance;
+use ops_simulation::Chance;
 use std::path::Path;
 
 fn random_dispute(seed: u64, level: u16) -> Household {
@@ -96,7 +96,7 @@ fn random_disputes_have_the_same_digest_in_the_released_program() {
         for seed in 0..8 {
             let (home, folder) = (random_dispute(seed, level), tempfile::tempdir().unwrap());
             let folder = folder.path();
-            testbed::generated::write_recording(
+            tests_lab::generated::write_recording(
                 &home.fleet,
                 &folder.join("data"),
                 &folder.join("keyring.json"),

@@ -4,7 +4,7 @@ use super::household::Customer::{WithCode, WithoutCode};
 use super::household::{ABROAD, HOME, HOUR, Household, MINUTE, OWNER, address};
 use events::vocabulary::shared::Factor;
 use events::vocabulary::{CustomerSet, LevelRaised};
-use testbed::simulated::network_digest;
+use tests_lab::simulated::network_digest;
 
 /// Two heartbeats prove the clone, a report locates both, and a further heartbeat delivers the owner's new token.
 pub const REFUSED_WITHIN: u64 = 4 * MINUTE;

@@ -2,7 +2,7 @@
 
 use super::client::Role;
 use strum::{EnumIter, IntoEnumIterator as _, IntoStaticStr};
-use testbed::Chance;
+use ops_simulation::Chance;
 
 /// Most actions concern one of these customers, so that they meet. Bulk actions concern the first few of all customers.
 pub const REGULARS: usize = 3;

@@ -11,7 +11,7 @@ use events::identity::in_memory_factory::InMemoryFactory;
 use events::identity::key::SigningKey;
 use events::ids::{RolloutId, StationId};
 use events::time::Timestamp;
-use events::update::{Offer, UpdateScope};
+use protocol::update::{Offer, UpdateScope};
 use events::vocabulary::StationCertified;
 use nodes::config::TokenDigest;
 use nodes_api::Base64;

@@ -10,7 +10,7 @@ use super::outcome::{Outcome, Stop, require, was_taken};
 use super::simulated::address;
 use super::world::{RESET_COOLDOWN, World};
 use serde_json::{Value, json};
-use testbed::simulated::network_digest;
+use tests_lab::simulated::network_digest;
 
 /// A dispute is over this long after the last sign of a copy: docs/fraud/clones.md#copies-and-their-owners.
 pub const DISPUTE_LASTS: u64 = 30 * DAY;

@@ -18,7 +18,7 @@ impl LiveCluster {
     fn of(context: &Context) -> Self {
         LiveCluster(
             Client::of(context),
-            control::offline::read_keyring(context.keyring.as_ref().unwrap()).unwrap().into(),
+            ops_replay::read_keyring(context.keyring.as_ref().unwrap()).unwrap().into(),
         )
     }
 }

@@ -13,7 +13,7 @@ use events::license::ActivationCode;
 use nodes::config::TokenDigest;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use testbed::Chance;
+use ops_simulation::Chance;
 
 /// A simulated or a real cluster.
 pub trait Cluster {

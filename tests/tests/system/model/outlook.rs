@@ -9,7 +9,7 @@ use super::office::Cluster as _;
 use super::outcome::Outcome;
 use super::world::World;
 use events::time::Timestamp;
-use simulation::Backup;
+use ops_simulation::Backup;
 use std::collections::BTreeSet;
 use std::ops::Range;
 

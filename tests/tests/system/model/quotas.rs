@@ -8,7 +8,7 @@ use super::outcome::Outcome;
 use super::shops::{GRACE_DAYS, NORTH, Shops, codes, with};
 use super::simulated::Rig;
 use serde_json::{Value, json};
-use simulation::Chance;
+use ops_simulation::Chance;
 
 const TERMINALS: [usize; 3] = [0, 1, 2];
 const PLANS: [&str; 2] = ["basic", "sports"];

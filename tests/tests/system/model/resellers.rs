@@ -9,7 +9,7 @@ use events::ids::{CodeBatchId, DeviceId, LicenseId};
 use events::license::ActivationCode;
 use nodes_api::endpoint::{ForResellers, Permission};
 use serde_json::{Value, json};
-use simulation::Chance;
+use ops_simulation::Chance;
 
 /// The names of one reseller's data.
 struct Data {

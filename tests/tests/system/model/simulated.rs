@@ -11,14 +11,14 @@ use events::ids::DeviceId;
 use events::keyring::Keyring;
 use nodes::proposer::ProposeError;
 use nodes_client::Api;
-use nodes_common::entropy::OsEntropy;
-use ops::console::{Console, Guard};
+use platform::entropy::OsEntropy;
+use ops_console::{Console, Guard};
 use serde_json::Value;
-use simulation::{Backup, Chance, DrivenFleet, Identity};
+use ops_simulation::{Backup, Chance, DrivenFleet, Identity};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
-use testbed::simulated::{Edge, NodeApi, network_digest};
+use tests_lab::simulated::{Edge, NodeApi, network_digest};
 
 /// What all runs share, because it is slow to set up.
 pub struct Rig {

@@ -6,7 +6,7 @@ use super::office::{Cluster as _, items, text};
 use super::shops::{Shops, codes, with};
 use super::simulated::Rig;
 use serde_json::{Value, json};
-use simulation::Rules;
+use ops_simulation::Rules;
 
 /// The entitlements of the first terminal from now on, each with its number of days.
 fn service(shops: &mut Shops<'_>) -> Vec<(String, usize)> {

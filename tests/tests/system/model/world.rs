@@ -18,7 +18,7 @@ use nodes::api::ApiDeps;
 use nodes::leader::rewrap::Rewrapper;
 use projector::SNAPSHOT_VERSION as NEWEST_LEVEL;
 use serde_json::json;
-use simulation::Rules;
+use ops_simulation::Rules;
 
 pub type World<'a> = Model<Simulated<'a>>;
 

@@ -6,7 +6,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
-use testbed::children::{Child, spawn_with_output};
+use ops_demo::children::{Child, spawn_with_output};
 use tests::wait::block_until;
 
 pub(super) struct Browser {

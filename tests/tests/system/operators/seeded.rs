@@ -8,7 +8,7 @@ use super::{CuttableCluster, DAY_MILLIS, NODES, OPERATORS, Operator, text};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use testbed::Chance;
+use ops_simulation::Chance;
 use tests::wait::block_until;
 
 const OPERATORS_AT_WORK: usize = 4;

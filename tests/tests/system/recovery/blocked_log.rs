@@ -8,8 +8,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use testbed::children::{Child, spawn};
-use testbed::service::AuthorizerProcess;
+use ops_demo::children::{Child, spawn};
+use ops_demo::service::AuthorizerProcess;
 use tests::wait::{until, until_true};
 
 const STOP_WITHIN: Duration = Duration::from_secs(15);

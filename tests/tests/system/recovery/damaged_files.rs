@@ -2,7 +2,7 @@
 
 use super::flip_bit;
 use super::site::{Shared, Site};
-use control::offline::read_keyring;
+use ops_replay::read_keyring;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::snapshot_file::examine;
 use nodes_storage::{CHANGES_FOLDER, SNAPSHOT_FOLDER};

@@ -20,14 +20,15 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use testbed::agents::{AgentHome, ReportedEvent, RunningAgent};
-use testbed::cluster::sales::{import, issue_codes};
-use testbed::cluster::{evidence, members, sources};
-use testbed::dev::stage::AGENTS;
-use testbed::fleet::task::{FleetPlan, Login, SimulatedFleet};
-use testbed::programs::Programs;
-use testbed::service::{AuthorizerProcess, Identity, Player, Site};
-use testbed::{Chance, factory, wait};
+use ops_demo::agents::{AgentHome, ReportedEvent, RunningAgent};
+use ops_demo::cluster::sales::{import, issue_codes};
+use ops_demo::cluster::{evidence, members, sources};
+use ops_demo::dev::stage::AGENTS;
+use ops_demo::fleet::task::{FleetPlan, Login, SimulatedFleet};
+use ops_demo::programs::Programs;
+use ops_demo::service::{AuthorizerProcess, Identity, Player, Site};
+use ops_simulation::Chance;
+use ops_demo::{factory, wait};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -102,7 +103,7 @@ impl Drill {
         import(&stage.cluster.api, &lot).await.unwrap();
         fs::write(dir.join("manifest-1.bin"), provisioning::manifest::text(1, &lot.manifests[0])).unwrap();
         let codes = issue_codes(&stage.cluster.api, &dir, count).await.unwrap();
-        let plan = testbed::agents::AgentPlan { firmware: lot.firmware.clone(), ..stage.agent_plan.clone() };
+        let plan = ops_demo::agents::AgentPlan { firmware: lot.firmware.clone(), ..stage.agent_plan.clone() };
         let switch_on = |(terminal, code)| {
             let home = AgentHome::set_up(&plan, terminal, &stage.users[GATE]).unwrap();
             home.enable_license_socket(&self.socket(&home)).unwrap();
@@ -171,7 +172,7 @@ impl Drill {
     }
 
     /// Makes changes that the disaster will lose: all terminals get new sessions, and the new terminals are activated.
-    async fn go_on(&mut self, newcomers: &mut [Newcomer]) -> Vec<testbed::fleet::Acknowledgement> {
+    async fn go_on(&mut self, newcomers: &mut [Newcomer]) -> Vec<ops_demo::fleet::Acknowledgement> {
         let stage = &mut self.cluster.staged.stage;
         let heartbeats = stage.crowd.stop().await.unwrap();
         // With blank flash, each terminal re-keys.

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use testbed::programs::Programs;
+use ops_demo::programs::Programs;
 use tests::team::{SERVICE, TeamConsole, token_of};
 use tests::wait::{until, until_true};
 use tokio::net::TcpListener;
@@ -474,6 +474,6 @@ async fn the_history_from_before_a_restore_expires_with_the_erased_text() {
     assert_eq!(preview["files_expire_at"], Value::Null);
     let expires =
         site.json(&format!("customer erase {device} --dry-run"))["files_expire_at"].as_u64().unwrap();
-    let hours = (expires - control::times::now().as_millis()) / 3_600_000;
+    let hours = (expires - ops_present::times::now().as_millis()) / 3_600_000;
     assert!((24..27).contains(&hours), "{hours} hours");
 }

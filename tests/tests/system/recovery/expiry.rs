@@ -2,10 +2,10 @@
 
 use super::flip_bit;
 use super::site::{Shared, Site};
-use control::offline::{open_log, read_keyring};
+use ops_replay::{open_log, read_keyring};
 use events::ids::{LogIndex, NodeId};
 use nodes_api::health_issues::{EXPIRY_BLOCKED, EXPIRY_SCHEDULED};
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::log_reader::History;
 use nodes_storage::replay_snapshots::ReplaySnapshots;
@@ -15,7 +15,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use testbed::Chance;
+use ops_simulation::Chance;
 use tests::wait::until;
 
 /// Lets a node's history expire within seconds.

@@ -3,7 +3,7 @@
 use super::fencing_keys::{install, rotate};
 use super::site::{Shared, Site, reports, sell};
 use crate::released::programs::released;
-use control::offline::read_keyring;
+use ops_replay::read_keyring;
 use events::ids::Generation;
 use events::keyring::Keyring;
 use events::log::takeover::{Branch, Lineage, Takeover};
@@ -15,11 +15,11 @@ use nodes_api::health_issues::{
     AUTHORIZER_AHEAD, FENCED, FENCING_UNAVAILABLE, PREDECESSOR_RUNNING, REHEARSAL, TWO_CLUSTERS,
 };
 use nodes_client::context::Context;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::HistoryRecord;
 use std::time::Duration;
-use testbed::service::AuthorizerProcess;
+use ops_demo::service::AuthorizerProcess;
 use tests::wait::until;
 
 /// Backs up a site, sells `lost`, cuts the power, and restores it as `new`.

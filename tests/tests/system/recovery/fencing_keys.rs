@@ -2,11 +2,11 @@
 
 use super::fencing::recover;
 use super::site::{Shared, Site};
-use control::offline::read_keyring;
+use ops_replay::read_keyring;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use nodes_api::health_issues::FENCED;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use std::time::Duration;
 
 pub(super) fn rotate(keyring: &mut Keyring) {

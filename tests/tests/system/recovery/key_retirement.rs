@@ -2,8 +2,8 @@
 
 use super::site::{Shared, Site};
 use std::fs;
-use testbed::cluster::sales::import;
-use testbed::factory::burn;
+use ops_demo::cluster::sales::import;
+use ops_demo::factory::burn;
 use tests::wait::until;
 
 const RETIRE_DEVICE_KEY: &str = "keys retire --purpose device --key 1";
@@ -60,10 +60,10 @@ async fn a_device_key_stays_until_the_backups_that_need_it_are_gone() {
 }
 
 /// A cluster with a backup, one unsold terminal, a station with quota left, and no terminal that has connected.
-async fn cluster_with_stock() -> (tempfile::TempDir, testbed::cluster::LocalCluster) {
+async fn cluster_with_stock() -> (tempfile::TempDir, ops_demo::cluster::LocalCluster) {
     let (dir, programs) = (tempfile::tempdir().unwrap(), tests::programs());
-    let plan = testbed::cluster::LocalPlan::new(&programs.muster, &programs.nats_server, dir.path(), 1);
-    let cluster = testbed::cluster::LocalCluster::start(plan).await.unwrap();
+    let plan = ops_demo::cluster::LocalPlan::new(&programs.muster, &programs.nats_server, dir.path(), 1);
+    let cluster = ops_demo::cluster::LocalCluster::start(plan).await.unwrap();
     let stock = burn(dir.path(), &cluster.public, 1, &|_| {}).await.unwrap();
     import(&cluster.nodes.api, &stock).await.unwrap();
     let certify = format!(

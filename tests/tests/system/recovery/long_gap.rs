@@ -2,7 +2,7 @@
 
 use super::site::{faketime, reports};
 use crate::support::muster_json;
-use control::times::now;
+use ops_present::times::now;
 use events::license::Claims;
 use events::license::token::unverified_claims;
 use events::time::{DAY_MILLIS, HOUR_MILLIS, Timestamp};
@@ -12,8 +12,8 @@ use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
-use testbed::children::{Child, spawn};
-use testbed::service::{AuthorizerProcess, Identity, Site};
+use ops_demo::children::{Child, spawn};
+use ops_demo::service::{AuthorizerProcess, Identity, Site};
 use tests::TemporaryStage;
 use tests::wait::until_true;
 

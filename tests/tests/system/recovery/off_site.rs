@@ -38,7 +38,7 @@ async fn the_keyring_from_before_a_promotion_restores_later_backups() {
     site.until_heartbeats().await;
     site.json(&site.backup("backups"));
     assert_eq!(site.run("keys retire --all").code, 5, "terminals still have the old key set");
-    let keyring = control::offline::read_keyring(&site.path("cluster/keyring.json")).unwrap();
+    let keyring = ops_replay::read_keyring(&site.path("cluster/keyring.json")).unwrap();
     assert!(keyring.key_set(1).is_some() && keyring.import_key(1).is_none());
     site.cut_power();
     stored.json("keys promote --all --danger-unasked");

@@ -1,8 +1,8 @@
 //! `muster backup replace`, from the files that docs/operate/backup.md lists.
 
 use crate::support::{muster, muster_json};
-use control::config::read_node_config;
-use control::dirs::copy_dir;
+use ops_install::config::read_node_config;
+use ops_present::dirs::copy_dir;
 use nodes::node::check_before_restore;
 use nodes_client::context::Context;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};

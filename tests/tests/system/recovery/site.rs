@@ -2,7 +2,7 @@
 
 use crate::support::{CommandOutput, ran};
 use axum::extract::{Path as UrlPath, State};
-use control::uploads::register_codes;
+use ops_present::uploads::register_codes;
 use events::ids::{LogIndex, NodeId};
 use events::vocabulary::license::Plan;
 use nodes::config::NodeConfig;
@@ -10,7 +10,7 @@ use nodes_api::health_issues::HealthIssue;
 use nodes_api::{MembershipStatus, Status};
 use nodes_client::Api;
 use nodes_client::context::Context;
-use nodes_common::entropy::{EntropyRng, OsEntropy};
+use platform::entropy::{EntropyRng, OsEntropy};
 use parking_lot::Mutex;
 use provisioning::codes::{IssuedCodes, SaleTerms};
 use serde_json::Value;
@@ -19,9 +19,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
-use testbed::cluster::members::common_leader;
-use testbed::cluster::processes::NodeProcesses;
-use testbed::programs::Programs;
+use ops_demo::cluster::members::common_leader;
+use ops_demo::cluster::processes::NodeProcesses;
+use ops_demo::programs::Programs;
 use tests::TemporaryStage;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -206,7 +206,7 @@ impl Site {
     pub fn hide_peers(&self) {
         let own = |node| NodeConfig::load(&self.root.join(self.config(node))).unwrap().own_member().clone();
         for (member, new) in
-            self.ids().into_iter().map(own).zip(testbed::ports::free(self.nodes.count()).unwrap())
+            self.ids().into_iter().map(own).zip(ops_demo::ports::free(self.nodes.count()).unwrap())
         {
             let (id, name, old) = (member.id, member.name, member.address);
             let new = format!("{}:{}", old.split(':').next().unwrap(), new.port());
@@ -335,6 +335,6 @@ impl Site {
 }
 
 pub fn free_ports() -> String {
-    let ports = testbed::ports::free(2).unwrap();
+    let ports = ops_demo::ports::free(2).unwrap();
     format!("--peers-port {} --api-port {}", ports[0].port(), ports[1].port())
 }

@@ -2,7 +2,7 @@
 
 use super::flip_bit;
 use super::site::{Shared, Site, sell};
-use control::offline::{open_logs, read_keyring};
+use ops_replay::{open_logs, read_keyring};
 use std::fs;
 
 impl Site {

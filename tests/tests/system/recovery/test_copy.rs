@@ -3,8 +3,8 @@
 use super::site::{Shared, Site, reports};
 use nodes::config::NodeConfig;
 use nodes_api::health_issues::{FENCED, PREDECESSOR_RUNNING};
-use testbed::children::Child;
-use testbed::cluster::nats::spawn_server;
+use ops_demo::children::Child;
+use ops_demo::cluster::nats::spawn_server;
 
 /// A NATS server that no terminal knows.
 struct PrivateNats {
@@ -16,7 +16,7 @@ struct PrivateNats {
 impl PrivateNats {
     /// Starts the server, and points the stopped site at it.
     fn for_site(shared: &Shared, site: &Site) -> Self {
-        let address = testbed::ports::free(1).unwrap()[0].to_string();
+        let address = ops_demo::ports::free(1).unwrap()[0].to_string();
         let config = std::fs::read_to_string(site.path("nats/nats.conf")).unwrap();
         let config = config.replace(&shared.staged.stage.nats.address.to_string(), &address);
         let server = spawn_server(&tests::nats_server(), &site.path("private-nats"), &config).unwrap();

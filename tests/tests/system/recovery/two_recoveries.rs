@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use testbed::Chance;
-use testbed::cluster::members::settle;
+use ops_simulation::Chance;
+use ops_demo::cluster::members::settle;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until};
 

@@ -13,10 +13,10 @@ use std::sync::Arc;
 fn a_released_access_token_is_accepted_from_a_released_cache() {
     for release in releases_with("files/authorizer") {
         let (files, dir) = (release.join("files"), tempfile::tempdir().unwrap());
-        control::dirs::copy_dir(&files.join("authorizer"), dir.path(), |_| false).unwrap();
+        ops_present::dirs::copy_dir(&files.join("authorizer"), dir.path(), |_| false).unwrap();
         let cluster = Keyring::from_json(&text_of(files.join("cluster/keyring.json"))).unwrap().cluster;
         let config = Config::load(&files.join("authorizer.toml")).unwrap();
-        let authorizer = Arc::new(Authorizer::new(config, nodes_common::crypto_engine::node_engine()));
+        let authorizer = Arc::new(Authorizer::new(config, platform::crypto_engine::node_engine()));
         let cache = Cache::open(dir.path(), cluster, authorizer.clone()).unwrap();
         assert!(nodes::api::FeedCursor::parse(&cache.cursor().unwrap()).is_some());
 

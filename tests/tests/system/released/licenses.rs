@@ -4,10 +4,10 @@ use super::programs::{Cluster, released};
 use super::release_named;
 use super::stored::RestartedNode;
 use crate::billing::Business;
-use control::offline::{open_logs, read_keyring};
+use ops_replay::{open_logs, read_keyring};
 use serde_json::{Value, json};
 use std::process::Command;
-use testbed::programs::Programs;
+use ops_demo::programs::Programs;
 
 /// `None` for the earlier releases, which have no pauses or top-ups.
 fn release_with_subscriptions() -> Option<Programs> {
@@ -37,7 +37,7 @@ async fn an_upgrade_changes_no_end_date_or_status() {
         let fields = ["license", "expires", "undoable", "state", "plan", "paused_until", "cancellation"];
         Vec::from_iter(licenses.as_array().unwrap().iter().map(|it| fields.map(|name| it[name].clone())))
     };
-    let day = |days: u64| control::times::now().plus_millis(days * control::times::DAY_MILLIS);
+    let day = |days: u64| ops_present::times::now().plus_millis(days * ops_present::times::DAY_MILLIS);
     let plan =
         json!({ "name": "card", "entitlements": [], "term_seconds": 1_209_600, "lease_seconds": 259_200 });
     let histories = [
@@ -98,7 +98,7 @@ async fn a_pause_that_release_0_2_0_began_is_listed_once() {
     const LICENSE: &str = "lic_gmapmwnr1yw1mej87rqwfn7d20";
     const PAUSED_AT: u64 = 316;
     let release = tempfile::tempdir().unwrap();
-    control::dirs::copy_dir(&release_named("4cd27186"), release.path(), |_| false).unwrap();
+    ops_present::dirs::copy_dir(&release_named("4cd27186"), release.path(), |_| false).unwrap();
 
     // The next entry undoes the pause, so cut the log before it, and remove what was derived from later entries.
     let cluster = release.path().join("files/cluster");

@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Instant;
-use testbed::Chance;
-use testbed::cluster::evidence::{self, ARCHIVE};
-use testbed::programs::Programs;
+use ops_simulation::Chance;
+use ops_demo::cluster::evidence::{self, ARCHIVE};
+use ops_demo::programs::Programs;
 use tests::wait::until;
 
 const FIRST_SEGMENT: &str = "segment-0000000000000001.log";
@@ -139,7 +139,7 @@ impl Life {
 
     async fn replace_node_3(&mut self) {
         self.cluster.staged.stage.cluster.forget(3);
-        let ports = testbed::ports::free(2).unwrap();
+        let ports = ops_demo::ports::free(2).unwrap();
         let (peers, api) = (ports[0].port(), ports[1].port());
         self.run(&format!(
             "cluster extend --dir cluster --host 127.0.0.1 --peers-port {peers} --api-port {api}"

@@ -27,7 +27,7 @@ async fn start_proxy(stored: &Arc<RestartedNode>) {
         let request =
             node.upgrade().unwrap().request(method.as_str(), uri.path_and_query().unwrap().as_str());
         async move {
-            assert_eq!(heads["user-agent"], nodes_common::USER_AGENT);
+            assert_eq!(heads["user-agent"], platform::USER_AGENT);
             if method == Method::POST {
                 let refusal = json!({ "code": "RESTING", "message": "not now", "what_to_do": "wait" });
                 return (StatusCode::SERVICE_UNAVAILABLE, refusal.to_string());

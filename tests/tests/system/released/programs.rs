@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use testbed::agents::{AgentHome, AgentPlan, ReportedEvent};
-use testbed::cluster::evidence::{self, ARCHIVE};
-use testbed::dev::attacks;
-use testbed::programs::Programs;
+use ops_demo::agents::{AgentHome, AgentPlan, ReportedEvent};
+use ops_demo::cluster::evidence::{self, ARCHIVE};
+use ops_demo::dev::attacks;
+use ops_demo::programs::Programs;
 use tests::TemporaryStage;
 use tests::wait::until;
 

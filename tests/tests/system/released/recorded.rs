@@ -141,7 +141,7 @@ async fn clients_of_a_release_get_the_same_answers_webhooks_and_metrics() {
             && let Ok(Some((heads, event))) =
                 tokio::time::timeout(Duration::from_secs(30), delivered.recv()).await
         {
-            assert_eq!(heads["user-agent"], nodes_common::USER_AGENT);
+            assert_eq!(heads["user-agent"], platform::USER_AGENT);
             for was in awaited.extract_if(.., |was| was["type"] == event["type"]) {
                 found.extend(differences(&format!("webhook {}: ", was["type"]), &was, &event));
             }

@@ -2,13 +2,13 @@
 
 use super::text_of;
 use crate::support::CommandOutput;
-use control::cluster::certificates::Authority;
-use control::offline::{Moment, Replay, open_logs, read_keyring};
+use ops_install::cluster::certificates::Authority;
+use ops_replay::{Moment, Replay, open_logs, read_keyring};
 use events::time::Timestamp;
 use nodes::config::NodeConfig;
 use nodes::node::{Node, NodeDeps};
-use nodes_common::clock::{Clock, SystemClock};
-use nodes_common::fake_clock::FakeClock;
+use platform::clock::{Clock, SystemClock};
+use platform::fake_clock::FakeClock;
 use std::fs::{self, Permissions};
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -54,8 +54,8 @@ pub(super) fn unpack(release: &Path) -> (TempDir, Vec<SocketAddr>) {
 pub(super) fn unpack_at(release: &Path, now: Timestamp) -> (TempDir, Vec<SocketAddr>) {
     let dir = tempfile::tempdir().unwrap();
     let file = |name: &str| dir.path().join(name);
-    control::dirs::copy_dir(&release.join("files"), dir.path(), |_| false).unwrap();
-    let free = testbed::ports::free(PORTS.len()).unwrap();
+    ops_present::dirs::copy_dir(&release.join("files"), dir.path(), |_| false).unwrap();
+    let free = ops_demo::ports::free(PORTS.len()).unwrap();
     let with_ports =
         [CONFIG, "cluster/context.json", "cluster/edge.json", "terminal/agent.toml", "nats/nats.conf"];
     for name in with_ports.into_iter().filter(|name| file(name).exists()) {

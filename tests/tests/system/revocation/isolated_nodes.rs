@@ -11,7 +11,7 @@ use nodes_client::context::Context;
 use nodes_client::exit::refusal_of;
 use nodes_client::files::write_public;
 use serde_json::Value;
-use testbed::cluster::members::common_leader;
+use ops_demo::cluster::members::common_leader;
 use tests::team::token_of;
 use tests::wait::until_true;
 

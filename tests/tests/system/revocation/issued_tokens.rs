@@ -3,7 +3,7 @@
 use crate::support::{CommandOutput, muster};
 use serde_json::Value;
 use std::path::Path;
-use testbed::cluster::LocalCluster;
+use ops_demo::cluster::LocalCluster;
 use tests::team::{TeamConsole, small_cluster, token_of};
 
 /// One node. Each login has a directory with its context; `.` is the operator's.
@@ -21,7 +21,7 @@ impl Office {
         let office = Office { cluster, dir };
         for (name, _) in admins {
             let home = office.home().join(name);
-            control::dirs::create_dir(&home).unwrap();
+            ops_present::dirs::create_dir(&home).unwrap();
             nodes_client::files::write_secret(&home.join("token"), token_of(name).as_bytes()).unwrap();
             let mut context = office.cluster.nodes.context.clone();
             context.token = Some(home.join("token"));

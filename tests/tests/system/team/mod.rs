@@ -6,8 +6,8 @@ mod proxy;
 use crate::support::{muster, muster_json};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
-use testbed::cluster::LocalCluster;
-use testbed::cluster::sales::import;
+use ops_demo::cluster::LocalCluster;
+use ops_demo::cluster::sales::import;
 use tests::team::{SERVICE, TeamConsole, Visitor, small_cluster, token_of};
 use tests::wait::until_true;
 
@@ -49,7 +49,7 @@ async fn label(who: &mut Visitor, device: &str, label: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_people_work_at_once_and_the_log_tells_them_apart() {
     let (console, cluster, dir) = team("").await;
-    let burned = testbed::factory::burn(dir.path(), &cluster.public, 2, &|_| {}).await.unwrap();
+    let burned = ops_demo::factory::burn(dir.path(), &cluster.public, 2, &|_| {}).await.unwrap();
     import(&cluster.nodes.api, &burned).await.unwrap();
     let listed: Value = cluster.nodes.api.get("/v1/devices").await.unwrap();
     let [one, other] = [0, 1].map(|at| listed["devices"][at]["device"].as_str().unwrap());

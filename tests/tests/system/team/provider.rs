@@ -101,7 +101,7 @@ impl Provider {
         let asked: BTreeMap<_, _> =
             Url::parse(begun.location()).unwrap().query_pairs().into_owned().collect();
         assert_eq!((&*asked["response_type"], &*asked["code_challenge_method"]), ("code", "S256"));
-        let now = control::times::now().as_millis() / 1000;
+        let now = ops_present::times::now().as_millis() / 1000;
         let mut claims = json!({
             "iss": self.issuer, "aud": "muster", "sub": "7", "iat": now, "exp": now + 3600, "nonce": asked["nonce"],
             "email": "Kim@example.com", "email_verified": true, "realm": { "roles": ["canteen", "desk"] },
@@ -323,7 +323,7 @@ async fn the_variations_of_common_oidc_providers_are_supported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn logins_contact_a_hanging_provider_concurrently() {
     let (mut console, _cluster, _dir) = team("").await;
-    let address = testbed::ports::free(1).unwrap()[0];
+    let address = ops_demo::ports::free(1).unwrap()[0];
     console
         .start(&format!(
             "[oidc]\nissuer = \"https://{address}\"\nclient_id = \"muster\"\npeople.kim = [\"admin\"]"
@@ -348,8 +348,8 @@ async fn an_account_stays_one_person_when_its_address_changes() {
     let (mut console, cluster, dir) = team("").await;
     let provider = Provider::start(&console).await;
     console.start(&provider.settings().replace("[\"support\"]", "[\"operator\"]")).await.unwrap();
-    let burned = testbed::factory::burn(dir.path(), &cluster.public, 51, &|_| {}).await.unwrap();
-    testbed::cluster::sales::import(&cluster.nodes.api, &burned).await.unwrap();
+    let burned = ops_demo::factory::burn(dir.path(), &cluster.public, 51, &|_| {}).await.unwrap();
+    ops_demo::cluster::sales::import(&cluster.nodes.api, &burned).await.unwrap();
     let log_in_as = async |name: &str| {
         let mut browser = console.visitor().unwrap();
         let answer =

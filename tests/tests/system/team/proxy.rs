@@ -4,7 +4,7 @@ use super::PEOPLE;
 use reqwest::{Method, StatusCode};
 use std::process::Command;
 use std::time::Duration;
-use testbed::children::spawn;
+use ops_demo::children::spawn;
 use tests::team::{TeamConsole, small_cluster};
 use tests::wait::until_true;
 
@@ -22,7 +22,7 @@ async fn behind_nginx_people_log_in_and_get_live_updates_and_the_health_check_fo
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = small_cluster(dir.path(), &PEOPLE).await.unwrap();
     let mut console = TeamConsole::lay_out(&cluster.nodes, dir.path()).unwrap();
-    let (front, direct) = (testbed::ports::free(1).unwrap()[0], console.url.clone());
+    let (front, direct) = (ops_demo::ports::free(1).unwrap()[0], console.url.clone());
     console.url = format!("https://{front}");
 
     let file = |name: &str| console.dir.join(name).display().to_string();

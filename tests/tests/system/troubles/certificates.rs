@@ -9,7 +9,7 @@ use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
-use testbed::children::spawn;
+use ops_demo::children::spawn;
 
 /// Signs the certificate `file` again, with its key, to end in so many days. An authority has no `hosts`.
 fn shorten(dir: &Path, file: &str, hosts: &[&str], (authority, name): (&str, &str), days: u64) {
@@ -32,7 +32,7 @@ fn shorten(dir: &Path, file: &str, hosts: &[&str], (authority, name): (&str, &st
 async fn each_certificate_is_reported_a_month_and_a_week_before_expiry_until_it_is_renewed() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    control::dirs::close_dir(dir).unwrap();
+    ops_present::dirs::close_dir(dir).unwrap();
     let run = |words: &str| muster_json(dir, &words.split(' ').collect::<Vec<_>>());
     let [nats, peers, api] = crate::support::ports_of_a_small_cluster();
     let made = run(&format!(

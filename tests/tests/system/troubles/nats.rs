@@ -1,7 +1,7 @@
 //! Tests health issues between terminals and nodes, with TLS and the NATS auth callout.
 
 use super::observer::Observer;
-use control::cluster::certificates::{Authority, CertificateWithKey};
+use ops_install::cluster::certificates::{Authority, CertificateWithKey};
 use edge_agent::machine::Settings;
 use nodes::auth_callout::{CalloutPublicKeys, SpeaksFor};
 use nodes_api::health_issues::{
@@ -12,13 +12,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-use testbed::children::Child;
-use testbed::cluster::members::DevCluster;
-use testbed::cluster::nats::{User, spawn_server};
-use testbed::cluster::sales::{import, issue_codes};
-use testbed::cluster::{LocalCluster, LocalPlan, region};
-use testbed::factory::{BurnedLot, burn};
-use testbed::fleet::{FleetConnection, FleetOptions, task::specs};
+use ops_demo::children::Child;
+use ops_demo::cluster::members::DevCluster;
+use ops_demo::cluster::nats::{User, spawn_server};
+use ops_demo::cluster::sales::{import, issue_codes};
+use ops_demo::cluster::{LocalCluster, LocalPlan, region};
+use ops_demo::factory::{BurnedLot, burn};
+use ops_demo::fleet::{FleetConnection, FleetOptions, task::specs};
 use tokio::task::JoinHandle;
 
 const TERMINALS: u32 = 10;
@@ -53,7 +53,7 @@ impl Site {
         let codes = issue_codes(&cluster.api, dir.path(), TERMINALS).await.unwrap();
         let (url, at) = (nats.url(), dir.path().display());
         drop(nats);
-        let authority = Authority::generate_for_nats(public.cluster, control::times::this_year()).unwrap();
+        let authority = Authority::generate_for_nats(public.cluster, ops_present::times::this_year()).unwrap();
         std::fs::write(dir.path().join("nats-ca.pem"), &authority.own().certificate).unwrap();
         for (node, file) in (1..).zip(cluster.files.node_configs.clone()) {
             cluster.kill(node).unwrap();
@@ -81,7 +81,7 @@ impl Site {
                 .any(|it| it.terminals.values().any(|it| it.heard == u64::from(TERMINALS)))
                 .then_some(()))
         };
-        testbed::wait::answer("all terminals are heard", Duration::from_secs(90), heard).await.unwrap();
+        ops_demo::wait::answer("all terminals are heard", Duration::from_secs(90), heard).await.unwrap();
         site
     }
 
@@ -148,7 +148,7 @@ impl Site {
                     progress_every: Duration::from_secs(60),
                 };
                 let terminals = specs(&terminals, &codes).unwrap();
-                let _refused = testbed::fleet::run(options, terminals, std::future::pending(), |_| ()).await;
+                let _refused = ops_demo::fleet::run(options, terminals, std::future::pending(), |_| ()).await;
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
         }));
@@ -179,7 +179,7 @@ async fn a_missing_expired_or_foreign_nats_server_is_reported_everywhere() {
     let status = observer.sees(&TERMINALS_SILENT, ALL, 5).await;
     assert!(status.contains("muster: NATS_UNREACHABLE"), "the cause comes first: {status}");
 
-    site.certify(&Authority::generate(site.public.cluster, control::times::this_year()).unwrap());
+    site.certify(&Authority::generate(site.public.cluster, ops_present::times::this_year()).unwrap());
     site.restart_server(&[]);
     let status = observer.sees(&NATS_UNTRUSTED, ALL, 5).await;
     assert!(!status.contains(NATS_UNREACHABLE.code), "{status}");
@@ -192,14 +192,14 @@ async fn wrong_terminal_and_server_settings_are_reported_everywhere() {
     let mut site = Site::start().await;
     let mut observer = Observer::of(&site.cluster).await;
 
-    let nobody = format!("nats://{}", testbed::ports::free(1).unwrap()[0]);
+    let nobody = format!("nats://{}", ops_demo::ports::free(1).unwrap()[0]);
     site.restart_fleet(&nobody, &site.shop.password.clone()).await;
     observer.sees(&TERMINALS_SILENT, ALL, 5).await;
     site.restart_fleet(&site.url.clone(), "of last year").await;
     observer.sees(&TERMINALS_REFUSED, ALL, 5).await;
 
     let other = events::keyring::Keyring::generate(
-        &mut nodes_common::entropy::EntropyRng(&nodes_common::entropy::OsEntropy),
+        &mut platform::entropy::EntropyRng(&platform::entropy::OsEntropy),
         site.public.cluster,
     );
     site.restart_server(&[(&site.gate.xkey.clone(), &CalloutPublicKeys::of(&other).xkey)]);

@@ -7,7 +7,7 @@ use nodes::auth_callout::WHO_IS_CONNECTED;
 use nodes_api::health_issues::{BAN_UNCONFIRMED, HealthIssue, NATS_SERVER_ISOLATED};
 use std::process::Command;
 use std::time::Duration;
-use testbed::children::{Child, spawn};
+use ops_demo::children::{Child, spawn};
 use tests::wait::until_true;
 
 const CONFIGS: [&str; 2] = ["nats/eu/nats.conf", "nats/us/nats.conf"];

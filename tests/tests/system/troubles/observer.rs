@@ -10,8 +10,8 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use testbed::children::{Child, spawn_with_output};
-use testbed::cluster::members::DevCluster;
+use ops_demo::children::{Child, spawn_with_output};
+use ops_demo::cluster::members::DevCluster;
 
 const PATIENCE: Duration = Duration::from_secs(90);
 /// Health issues that depend on the machine that runs the test, which may have only one disk.

@@ -9,7 +9,7 @@ use edge_agent::license::client::ask;
 use edge_agent::license::wire::{Answer, Nonce};
 use events::case_notice::CaseNotice;
 use events::case_number::CaseNumber;
-use events::envelope::Directive;
+use protocol::envelope::Directive;
 use events::ids::Generation;
 use events::license::ActivationCode;
 use events::time::Timestamp;

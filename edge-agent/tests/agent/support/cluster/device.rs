@@ -1,7 +1,7 @@
 //! A device's epochs as the model keeps them.
 
 use super::{Life, ModelCluster, ModelDevice, ModelSession};
-use events::envelope::{Header, VerifiedActivation};
+use protocol::envelope::{Header, VerifiedActivation};
 use events::ids::{DeviceId, Epoch, LicenseId};
 use events::license::{Claims, KeyThumbprint, token};
 use events::limits::PENDING_SUCCESSORS_MAX;

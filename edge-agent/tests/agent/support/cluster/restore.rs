@@ -1,8 +1,8 @@
 //! Tickets, and restores from a backup.
 
 use super::ModelCluster;
-use events::envelope::ticket::parse_hello;
-use events::envelope::{EnvelopeError, RestoreNotice, Ticket};
+use protocol::envelope::ticket::parse_hello;
+use protocol::envelope::{EnvelopeError, RestoreNotice, Ticket};
 use events::ids::Generation;
 use events::vocabulary::rejection::RejectionReason;
 

@@ -1,11 +1,11 @@
 //! Key sets and trust bundles.
 
 use super::ModelCluster;
-use events::envelope::SuiteSet;
+use protocol::envelope::SuiteSet;
 use events::ids::DeviceId;
 use events::keyring::ClusterPublic;
 use events::keyring::rotation::KeyList;
-use events::trust_bundle::encode_response;
+use protocol::trust_bundle::encode_response;
 use events::vocabulary::challenge::extensions::{READS_TRUST_BUNDLES, REQUESTS_BUNDLE};
 use std::collections::BTreeMap;
 

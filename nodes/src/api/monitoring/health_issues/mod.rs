@@ -36,7 +36,7 @@ use nodes_api::health_issues::{
     NO_QUORUM, NO_ROOM, NotReadyCode, RESTORE_WAITS, Severity, TERMINALS_REFUSED, TERMINALS_SILENT,
     UPLOADS_STOPPED, position,
 };
-use nodes_common::ticks;
+use platform::ticks;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use trends::{Sample, Trends};

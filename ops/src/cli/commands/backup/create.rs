@@ -3,11 +3,11 @@
 use super::upload_program;
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use crate::cli::shared::progress::Progress;
-use crate::host::node_health;
+use ops_present::progress::Progress;
+use ops_install::host::node_health;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::output::{counted, thousands};
+use ops_present::output::{counted, thousands};
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::keyring::Keyring;
 use events::log::keys::SegmentKeys;
@@ -18,8 +18,8 @@ use nodes::peers::Roster;
 use nodes_api::Readiness;
 use nodes_client::exit::{CHECK_FAILED, FAILED, REFUSED, USAGE, coded, usage};
 use nodes_client::stderr::say;
-use nodes_common::clock::{Clock, SystemClock};
-use nodes_common::entropy::OsEntropy;
+use platform::clock::{Clock, SystemClock};
+use platform::entropy::OsEntropy;
 use nodes_storage::backup::{
     self, Backup, BackupError, BackupStore, Destinations, HistoryIdentity, KeepPolicy, LastBackup, NewBackup,
     ReportProgress, TakeOptions,
@@ -311,7 +311,7 @@ pub(super) fn with_progress<T>(
 ) -> Result<T> {
     let mut bar: Option<Progress> = None;
     let done = work(&mut |done, total| {
-        bar.get_or_insert_with(|| Progress::new(global, false, total)).at(done, String::new);
+        bar.get_or_insert_with(|| Progress::new(global.format(), false, total)).at(done, String::new);
     });
     bar.iter().for_each(Progress::end);
     done.map_err(with_code)

@@ -3,13 +3,13 @@
 use crate::cli::commands::cluster::{bundle, even, host_and_region, model_node};
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use crate::host::NODE_DIR;
+use ops_install::host::NODE_DIR;
 use anyhow::Result;
 use clap::Args;
-use control::cluster::{CertificateRequest, Replacement, replace};
-use control::output::shell_word;
-use control::times::this_year;
-use nodes_common::entropy::OsEntropy;
+use ops_install::cluster::{CertificateRequest, Replacement, replace};
+use ops_present::output::shell_word;
+use ops_present::times::this_year;
+use platform::entropy::OsEntropy;
 use std::path::{Path, PathBuf};
 
 /// Create the files for new nodes that replace all members of a lost cluster

@@ -9,8 +9,8 @@ use super::restore_undone::UndoneArguments;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::offline::Moment;
-use control::times::{TimeRole, now};
+use ops_present::moment::Moment;
+use ops_present::times::{TimeRole, now};
 use events::ids::{Generation, NodeId};
 use events::keyring::Keyring;
 use nodes::config::{MemberConfig, NodeConfig};
@@ -118,7 +118,7 @@ struct Restore<'a> {
 }
 
 pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<()> {
-    let file = arguments.config.clone().or_else(crate::host::installed_node_config);
+    let file = arguments.config.clone().or_else(ops_install::host::installed_node_config);
     let (config, keyring, keys) =
         load(&file.ok_or_else(|| usage("no node is installed on this host; pass --config FILE"))?)?;
     let evidence = backup::find_theft(&config.storage(), arguments.also.iter().chain([&arguments.from]));

@@ -1,7 +1,7 @@
 //! Refuses a restore that would drop surviving changes, unless the operator chose a point before them.
 
 use anyhow::Result;
-use control::output::{joined, shell_word};
+use ops_present::output::{joined, shell_word};
 use nodes_client::exit::{CHECK_FAILED, coded, usage};
 use nodes_storage::backup::{LeftOut, RestorePlan, RestoreTarget};
 
@@ -67,7 +67,7 @@ fn refuse_changes_after_damage(plan: &RestorePlan<'_>) -> Result<()> {
 fn refuse_expired_gap(plan: &RestorePlan<'_>) -> Result<()> {
     let has_expired_gap = |(dir, _): &&(std::path::PathBuf, _)| {
         let horizon =
-            [dir.clone(), dir.join("data")].into_iter().find_map(|it| control::offline::horizon_of(&[it]));
+            [dir.clone(), dir.join("data")].into_iter().find_map(|it| ops_replay::horizon_of(&[it]));
         horizon.is_some_and(|horizon| horizon.index >= plan.last_index())
     };
     match plan.unconnected.iter().find(has_expired_gap) {

@@ -1,7 +1,7 @@
 //! Describes what a restore keeps and loses.
 
-use control::output::{counted, joined};
-use control::times::now;
+use ops_present::output::{counted, joined};
+use ops_present::times::now;
 use events::ids::{LogIndex, NodeId};
 use events::keyring::Keyring;
 use events::span::in_words;

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
-use control::dirs::create_dir;
-use control::output::{Column, name_of, table};
+use ops_present::dirs::create_dir;
+use ops_present::output::{Column, name_of, table};
 use nodes_client::exit::usage;
 use nodes_client::files::write_public;
 use nodes_storage::backup::UndoneKind::{

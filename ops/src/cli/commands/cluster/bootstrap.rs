@@ -5,8 +5,8 @@ use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::cluster::{Bootstrapped, bootstrap};
-use control::output::{joined, shell_word};
+use ops_install::cluster::{Bootstrapped, bootstrap};
+use ops_present::output::{joined, shell_word};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub(crate) struct BootstrapArguments {
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// How long to wait for the nodes to answer, and then to become ready
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = durations::seconds::<u64>)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = ops_present::times::seconds::<u64>)]
     timeout: u64,
 }
 

@@ -4,12 +4,12 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::cluster::ClusterPlan;
-use control::cluster::bundle::{
+use ops_install::cluster::ClusterPlan;
+use ops_install::cluster::bundle::{
     AuthorizerPlan, BUNDLES_FOLDER, WrittenBundle, add_authorizers, add_console, check_archive, write_bundles,
 };
-use control::output::{joined, shell_word};
-use control::times::this_year;
+use ops_present::output::{joined, shell_word};
+use ops_present::times::this_year;
 use nodes_client::context::Context;
 use nodes_client::exit::usage;
 use std::collections::BTreeSet;

@@ -4,11 +4,11 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{ArgGroup, Args};
-use control::cluster::{
+use ops_install::cluster::{
     instructions, renew_all, renew_authorities, renew_certificate, renew_nats_certificate,
 };
-use control::output::joined;
-use control::times::this_year;
+use ops_present::output::joined;
+use ops_present::times::this_year;
 use events::ids::RegionName;
 use std::path::PathBuf;
 

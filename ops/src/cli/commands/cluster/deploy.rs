@@ -3,8 +3,8 @@
 use super::remote::Remote;
 use anyhow::Result;
 use clap::Args;
-use control::cluster::bundle::WrittenBundle;
-use control::output::{joined, shell_word};
+use ops_install::cluster::bundle::WrittenBundle;
+use ops_present::output::{joined, shell_word};
 use nodes_client::exit::{coded, usage};
 use nodes_client::stderr::say;
 use std::fs::File;

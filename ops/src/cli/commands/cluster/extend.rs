@@ -5,12 +5,12 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::cluster::{Extension, ExtensionFiles, HostReplacement, RegionAdditions, extend};
-use control::output::{joined, shell_word};
-use control::times::this_year;
+use ops_install::cluster::{Extension, ExtensionFiles, HostReplacement, RegionAdditions, extend};
+use ops_present::output::{joined, shell_word};
+use ops_present::times::this_year;
 use events::ids::RegionName;
 use nodes_client::exit::usage;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use std::path::PathBuf;
 use std::str::FromStr as _;
 
@@ -105,7 +105,7 @@ pub(super) fn run(global: &Global, arguments: &ExtendArguments) -> Result<()> {
         },
         old.map(|old| format!("Remove the old node:\n  muster member remove {} --reason …\n", old.node)).unwrap_or_default(),
 format!("Add it:\n  muster member add {file}{learner} --reason …\n"),
-control::cluster::deploy_hint(&arguments.dir).unwrap_or_default(),
+ops_install::cluster::deploy_hint(&arguments.dir).unwrap_or_default(),
 String::from_iter(moves_nats.then_some("Point the old host name at the new host, or give the terminals the new one (docs/operate/new-address.md)")),
     ];
     let (nats_servers, changed) = (if_any(&nats_configs), if_any(&changed));

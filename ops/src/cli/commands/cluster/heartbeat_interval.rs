@@ -31,7 +31,7 @@ pub(crate) struct SetHeartbeatArguments {
 
 /// A bare number is refused, since seconds and milliseconds are both plausible.
 fn millis(text: &str) -> Result<u32, String> {
-    let millis = durations::millis(text).ok().filter(|millis| HEARTBEAT_MS.contains(millis));
+    let millis = ops_present::times::millis(text).ok().filter(|millis| HEARTBEAT_MS.contains(millis));
     let with_unit = millis.filter(|_| text.contains(char::is_alphabetic));
     with_unit
         .ok_or_else(|| "expected an interval from 100ms to 1d with a unit, such as 30s or 5min".to_owned())

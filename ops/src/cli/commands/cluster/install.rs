@@ -2,13 +2,13 @@
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use crate::host::{
+use ops_install::host::{
     HostState, Step, Update, UpdateOptions, install_package_files, lacks_package, plan_for, require_nftables,
 };
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::cluster::bundle::Bundle;
-use control::output::joined;
+use ops_install::cluster::bundle::Bundle;
+use ops_present::output::joined;
 use fileio::local_address::is_local_host;
 use nodes_client::exit::usage;
 use std::io::{IsTerminal as _, stdin};
@@ -74,7 +74,7 @@ pub(crate) async fn run(global: &Global, arguments: InstallArguments) -> Result<
     let plan = plan_for(&bundle, root.as_deref(), update).context("nothing was installed")?;
     let (steps, kept) = (plan.steps(), &plan.kept);
     let warnings = &plan.warnings;
-    warnings.iter().for_each(|warning| control::listing::pages::warn(Some(warning)));
+    warnings.iter().for_each(|warning| ops_present::listing::pages::warn(Some(warning)));
     if update {
         let mut update = Update::new(&bundle, &plan, state, &options)?;
         if !update.is_empty() {

@@ -4,9 +4,9 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::cluster::{MovedNats, NatsMove, instructions};
-use control::output::{joined, shell_word};
-use control::times::this_year;
+use ops_install::cluster::{MovedNats, NatsMove, instructions};
+use ops_present::output::{joined, shell_word};
+use ops_present::times::this_year;
 use events::ids::RegionName;
 use std::path::PathBuf;
 

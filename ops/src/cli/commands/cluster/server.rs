@@ -6,15 +6,15 @@ use super::{InitArguments, bundle};
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::{Context as _, Result};
-use control::cluster::bundle::{OFFLINE_SECRETS, trust_client_certificates};
-use control::cluster::regions::Regions;
-use control::cluster::{STATIONS_FOLDER, Signers, bootstrap, init};
-use control::output::{joined, shell_word};
-use control::times::this_year;
+use ops_install::cluster::bundle::{OFFLINE_SECRETS, trust_client_certificates};
+use ops_install::cluster::regions::Regions;
+use ops_install::cluster::{STATIONS_FOLDER, Signers, bootstrap, init};
+use ops_present::output::{joined, shell_word};
+use ops_present::times::this_year;
 use nodes_client::context::Context;
 use nodes_client::exit::{FAILED, UNREACHABLE, coded, usage};
 use nodes_client::stderr::say;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use std::fs::File;
 use std::path::Path;
 use std::process::Stdio;
@@ -68,7 +68,7 @@ pub(super) async fn run(
         say(&format!("continuing with the cluster in {}, whose settings stay as they are", dir.display()));
     } else {
         let create = |dir: &Path| init(dir, &plan, &OsEntropy, this_year()).and_then(|_| remote.save(dir));
-        if dir.exists() { create(dir)? } else { control::dirs::create_once(dir, create)? }
+        if dir.exists() { create(dir)? } else { ops_present::dirs::create_once(dir, create)? }
     }
     remote.save(dir)?;
     trust_client_certificates(dir)?;

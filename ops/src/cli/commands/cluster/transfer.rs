@@ -3,7 +3,7 @@
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::times;
+use ops_present::times;
 use events::ids::{NodeId, RegionName};
 use nodes::clock_guard::CLOCK_APART_MILLIS_MAX;
 use nodes_api::{MembershipStatus, Status, TransferLeader, endpoints};

@@ -2,9 +2,9 @@
 
 use crate::cli::shared::options::Global;
 use anyhow::Result;
-use control::listing::{Listing, pages};
-use control::output::{Column, or_dash, table};
-use control::views::sales::{kind_text, quotas_text, sold_term};
+use ops_present::listing::{Listing, pages};
+use ops_present::output::{Column, or_dash, table};
+use ops_present::views::sales::{kind_text, quotas_text, sold_term};
 use nodes_api::{BatchQuery, CodePage, endpoints};
 use projector::view::{CodeBatchView, ResellerView};
 

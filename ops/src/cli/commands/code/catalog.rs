@@ -2,7 +2,7 @@
 
 use crate::cli::shared::confirmation::ask_despite;
 use anyhow::Result;
-use control::listing::pages;
+use ops_present::listing::pages;
 use nodes_api::{RefusalCode, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::Confirmation;

@@ -3,8 +3,8 @@
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
-use control::listing::pages;
-use control::views::sales::quotas_text;
+use ops_present::listing::pages;
+use ops_present::views::sales::quotas_text;
 use nodes_api::{ChangeQuota, QuotaDone, endpoints};
 
 /// Give a reseller license days of one plan, or top them up

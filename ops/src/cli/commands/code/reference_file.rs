@@ -2,7 +2,7 @@
 //! again after a restore. [`super::unsent`] explains why the code file has no column for it.
 
 use anyhow::Result;
-use control::uploads::register_codes;
+use ops_present::uploads::register_codes;
 use events::ids::CodeBatchId;
 use nodes_api::{CodeFound, Done, FindCode, PlainCode, RefusalCode, endpoints};
 use nodes_client::Api;

@@ -7,9 +7,9 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::listing::{Listing, pages};
-use control::output::{Column, counted, or_dash};
-use control::views::sales::{Sale, code_status};
+use ops_present::listing::{Listing, pages};
+use ops_present::output::{Column, counted, or_dash};
+use ops_present::views::sales::{Sale, code_status};
 use events::ids::{CodeBatchId, LicenseId};
 use nodes_api::{
     CodeFate, CodeReplacement, PlainCode, ReplaceCode, SaleQuery, SoldCode, VoidSale, endpoints,

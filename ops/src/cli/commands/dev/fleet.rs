@@ -14,7 +14,7 @@ use provisioning::lot::load_firmware;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use testbed::fleet::{self, FleetConnection, FleetOptions, FleetReport, TerminalSpec};
+use ops_demo::fleet::{self, FleetConnection, FleetOptions, FleetReport, TerminalSpec};
 
 /// Simulate many terminals over one NATS connection
 ///
@@ -60,10 +60,10 @@ pub(crate) struct FleetArguments {
     #[arg(long, value_name = "DIR")]
     state_dir: Option<PathBuf>,
     /// Spread the terminals' boots over this time, in seconds
-    #[arg(long, value_name = "S", default_value_t = 5, value_parser = durations::seconds::<u64>)]
+    #[arg(long, value_name = "S", default_value_t = 5, value_parser = ops_present::times::seconds::<u64>)]
     ramp: u64,
     /// Stop after this many seconds [default: run until Ctrl-C]
-    #[arg(long, value_name = "S", value_parser = durations::seconds::<u64>)]
+    #[arg(long, value_name = "S", value_parser = ops_present::times::seconds::<u64>)]
     seconds: Option<u64>,
     /// Write a span for each request to this file (OTLP JSON lines), and send a `traceparent` header with it
     #[arg(long, value_name = "FILE")]
@@ -125,7 +125,7 @@ pub(crate) async fn run(global: &Global, arguments: FleetArguments) -> Result<()
 
 async fn end_of(seconds: Option<u64>) {
     let interrupted = async {
-        match control::stop::asked() {
+        match ops_present::stop::asked() {
             Ok(stop) => stop.await,
             // Without a signal handler, only `--seconds` stops the fleet.
             Err(_) => std::future::pending().await,

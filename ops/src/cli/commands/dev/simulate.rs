@@ -1,15 +1,15 @@
 //! `muster dev simulate`: injects faults into a simulated legitimate fleet to test for false positives.
 
 use crate::cli::shared::options::Global;
-use crate::cli::shared::progress::Progress;
+use ops_present::progress::Progress;
 use crate::cli::shared::rule_files::{policies_at, refuse_idle_among, scenarios_at};
-use crate::honest_fleet::HonestFleet;
+use ops_present::honest_fleet::HonestFleet;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::output::{Table, counted};
+use ops_present::output::{Table, counted};
 use nodes_client::exit;
 use projector::policy::PolicyTargets;
-use simulation::{Fault, Report, Rules};
+use ops_simulation::{Fault, Report, Rules};
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::Instant;
@@ -35,7 +35,7 @@ pub(crate) struct SimulateArguments {
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
     /// Terminals per run; half of them share one address
-    #[arg(long, value_name = "N", default_value_t = simulation::TERMINALS as u32, value_parser = clap::value_parser!(u32).range(20..=100_000))]
+    #[arg(long, value_name = "N", default_value_t = ops_simulation::TERMINALS as u32, value_parser = clap::value_parser!(u32).range(20..=100_000))]
     terminals: u32,
     /// Rules to use: a file or a directory [default: the shipped rules]
     #[arg(long = "rules", alias = "scenarios", value_name = "PATH")]
@@ -58,9 +58,9 @@ pub(crate) async fn run(global: &Global, arguments: &SimulateArguments) -> Resul
         rules.policies = Some(text);
     }
     let is_shipped = arguments.scenarios.is_none() && arguments.policy.is_none();
-    let mut progress = Progress::counting(global, true, faults);
+    let mut progress = Progress::counting(global.format(), true, faults);
     let simulated = tokio::task::spawn_blocking(move || {
-        let report = simulation::simulate(terminals, &rules, faults, seed, |done| {
+        let report = ops_simulation::simulate(terminals, &rules, faults, seed, |done| {
             progress.at(done.min(faults), || format!("{done} faults"));
         });
         progress.end();

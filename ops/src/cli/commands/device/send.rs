@@ -4,12 +4,12 @@ use super::ask_story;
 use crate::cli::shared::durations;
 use crate::cli::shared::lists::{Consent, REQUESTS_AT_ONCE, ROWS_UNASKED_MAX, fail_if_refused};
 use crate::cli::shared::options::{Global, Signature};
-use crate::device_list::DeviceList;
+use ops_present::device_list::DeviceList;
 use anyhow::Result;
 use clap::Args;
-use control::exit_code::code_of;
-use control::output::{counted, thousands};
-use control::times::Unit;
+use ops_present::exit_code::code_of;
+use ops_present::output::{counted, thousands};
+use ops_present::times::Unit;
 use events::ids::DeviceId;
 use events::vocabulary::shared::{Factor, OperationKind};
 use futures::stream::{StreamExt as _, iter};
@@ -154,7 +154,7 @@ async fn standing(api: &Api, device: DeviceId) -> Option<String> {
 fn lasts(order: &OrderOperation) -> String {
     order
         .for_seconds
-        .map(|seconds| format!("\nthe command expires after {}", control::times::in_words(seconds)))
+        .map(|seconds| format!("\nthe command expires after {}", ops_present::times::in_words(seconds)))
         .unwrap_or_default()
 }
 

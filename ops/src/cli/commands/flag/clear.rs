@@ -5,7 +5,7 @@ use crate::cli::shared::lists::{FlagResults, REQUESTS_AT_ONCE, print_selection, 
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
-use control::output::{agrees, counted};
+use ops_present::output::{agrees, counted};
 use events::ids::FlagId;
 use futures::stream::{StreamExt as _, iter};
 use nodes_api::{ClearFlag, FlagPage, FlagQuery, RefusedStep, endpoints};

@@ -3,11 +3,11 @@
 use super::ListArguments;
 use crate::cli::shared::moments::moment;
 use crate::cli::shared::options::Global;
-use crate::ocsf::{FindingEvent, detection_findings, findings_of_unknown_kind};
+use ops_present::ocsf::{FindingEvent, detection_findings, findings_of_unknown_kind};
 use anyhow::Result;
 use clap::Args;
-use control::offline::Moment;
-use control::output::line;
+use ops_present::moment::Moment;
+use ops_present::output::line;
 use events::ids::{ClusterId, LogIndex};
 use events::vocabulary::shared::FlagKind;
 use nodes_api::endpoint::Address;
@@ -72,7 +72,7 @@ async fn told(api: &Api, cluster: ClusterId, query: &FlagQuery) -> Result<Vec<Fi
             });
         }
         after = page.next;
-        control::listing::pages::warn(page.warning.as_deref());
+        ops_present::listing::pages::warn(page.warning.as_deref());
         if after.is_none() {
             break;
         }

@@ -4,12 +4,12 @@ use crate::cli::shared::moments::moment;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::offline::Moment;
-use control::output::{Table, counted, thousands};
-use control::times::now;
-use control::views::month_report::{COLUMNS, FIGURES, name_of, shown, tables};
-use control::views::report::{FindingSummary, LatestFinding, OrderSummary, Report, StepCounts, read};
-use control::views::shared_properties::SharedProperty;
+use ops_present::moment::Moment;
+use ops_present::output::{Table, counted, thousands};
+use ops_present::times::now;
+use ops_present::views::month_report::{COLUMNS, FIGURES, name_of, shown, tables};
+use ops_present::views::report::{FindingSummary, LatestFinding, OrderSummary, Report, StepCounts, read};
+use ops_present::views::shared_properties::SharedProperty;
 use events::vocabulary::shared::OperationKind;
 use nodes_api::{Month, ReportQuery, endpoints};
 use nodes_client::Api;
@@ -133,7 +133,7 @@ fn of_kind(found: &FindingSummary) -> String {
     let findings = counted(*findings, "flag");
     let on = if *devices == 0 { String::new() } else { format!(" on {}", counted(*devices, "device")) };
     let when = if first == last { format!("{first}") } else { format!("{first} to {last}") };
-    format!("{}: {findings}{on}, {when}; {} open", control::output::joined(rules, ", "), thousands(*open))
+    format!("{}: {findings}{on}, {when}; {} open", ops_present::output::joined(rules, ", "), thousands(*open))
 }
 
 fn one(LatestFinding { flag, subject, says, .. }: &LatestFinding) -> String {

@@ -2,8 +2,8 @@
 
 use super::date_column::DateOrder;
 use clap::{Args, ValueEnum};
-use control::output::joined;
-use control::times::Zone;
+use ops_present::output::joined;
+use ops_present::times::Zone;
 use provisioning::table::{self, Row, name_of};
 
 #[derive(Args)]

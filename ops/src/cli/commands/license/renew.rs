@@ -2,13 +2,13 @@
 
 use super::{change, has_moved, report, show};
 use crate::cli::shared::durations::{later_log_time, span, until};
-use crate::cli::shared::interrupt::Interrupt;
+use ops_present::interrupt::Interrupt;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::when;
 use anyhow::Result;
 use clap::Args;
-use control::exit_code::code_of;
-use control::times::{self, Unit, now};
+use ops_present::exit_code::code_of;
+use ops_present::times::{self, Unit, now};
 use events::ids::{LicenseId, LogIndex};
 use events::time::Timestamp;
 use nodes_api::endpoint::Address;

@@ -14,7 +14,7 @@ pub(crate) use prove::{ProveArguments, prove};
 
 use crate::cli::shared::options::Global;
 use anyhow::Result;
-use control::output::{Format, line};
+use ops_present::output::{Format, line};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use events::identity::key::PublicKey;
 use events::json;

@@ -1,20 +1,20 @@
 //! `muster log index`: builds the replay snapshots and hashes that let other commands read only part of a log.
 
-use crate::cli::shared::interrupt::Interrupt;
+use ops_present::interrupt::Interrupt;
 use crate::cli::shared::moments::moment;
 use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
-use crate::cli::shared::progress::Progress;
+use ops_present::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::offline::{Moment, open_folders, read_keyring, starting_points, without_empty_archives};
-use control::output::Table;
+use ops_replay::{Moment, open_folders, read_keyring, starting_points, without_empty_archives};
+use ops_present::output::Table;
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use events::time::Timestamp;
 use nodes::history::{HistoryError, HistoryReader, SnapshotUpkeep};
 use nodes_client::exit::{CHECK_FAILED, coded};
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use nodes_storage::LOG_FOLDER;
 use nodes_storage::disk::{Disk as _, OsDisk};
 use nodes_storage::log_reader::LogReader;
@@ -90,7 +90,7 @@ pub(super) fn run(global: &Global, arguments: &IndexArguments) -> Result<()> {
 
     let interrupt =
         Interrupt::watch("completed replay snapshots are kept, and the next run continues from them")?;
-    let mut progress = Progress::counting(global, arguments.progress, through);
+    let mut progress = Progress::counting(global.format(), arguments.progress, through);
     let explain = |error| match (interrupt.check(), error) {
         (Err(interrupted), _) => interrupted,
         (Ok(()), cold @ HistoryError::MovedAway { .. }) => {

@@ -1,7 +1,7 @@
 //! Verifies the snapshots next to a log: their authentication tags, their state, and that they belong to this log.
 
 use anyhow::Result;
-use control::offline::audit::ExpectedHead;
+use ops_replay::audit::ExpectedHead;
 use events::keyring::Keyring;
 use nodes::applied_tree::split_frontier;
 use nodes_storage::SNAPSHOT_FOLDER;

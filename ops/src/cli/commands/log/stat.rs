@@ -3,10 +3,10 @@
 use super::LogArguments;
 use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
-use crate::cli::shared::progress::Progress;
+use ops_present::progress::Progress;
 use anyhow::{Context as _, Result};
-use control::offline::{horizon_of, open_logs, read_keyring};
-use control::output::Table;
+use ops_replay::{horizon_of, open_logs, read_keyring};
+use ops_present::output::Table;
 use events::batch::{access, split_stamp};
 use events::ids::{ClusterId, LogIndex};
 use events::log::record::EntryBody;
@@ -56,7 +56,7 @@ pub(super) fn run(global: &Global, arguments: LogArguments) -> Result<()> {
     let data = [arguments.data];
     let (mut logs, expired_through) = (open_logs(&data, &keyring)?, horizon_of(&data).map(|it| it.index));
     let (mut stat, mut term) = (Stat { expired_through, ..Stat::default() }, None);
-    let mut progress = Progress::new(global, arguments.progress, logs.bytes_total()?);
+    let mut progress = Progress::new(global.format(), arguments.progress, logs.bytes_total()?);
     let fault = loop {
         progress.read(logs.bytes_passed(), stat.last.unwrap_or(0));
         match logs.next_history() {

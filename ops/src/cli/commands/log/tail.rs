@@ -3,10 +3,10 @@
 use super::{Gap, LogArguments, PrintedEntry};
 use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
-use crate::cli::shared::progress::Progress;
+use ops_present::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::offline::{BytesRead, Erasures, entries_end, horizon_of, open_log, read_keyring, refusal};
+use ops_replay::{BytesRead, Erasures, entries_end, horizon_of, open_log, read_keyring, refusal};
 use events::ids::LogIndex;
 use nodes_client::stderr::say;
 use nodes_storage::log_reader::{History, LogReader};
@@ -37,7 +37,7 @@ pub(super) async fn run(global: &Global, arguments: TailArguments) -> Result<()>
     }
     let mut last = VecDeque::with_capacity(arguments.lines.min(1024));
     let (mut progress, mut passed) =
-        (Progress::new(global, arguments.log.progress, reader.bytes_total()?), BytesRead::default());
+        (Progress::new(global.format(), arguments.log.progress, reader.bytes_total()?), BytesRead::default());
     read(&mut reader, |history| {
         passed.note(&history);
         progress.read(passed.bytes(), entries_end(&history));

@@ -13,12 +13,12 @@ mod human;
 use crate::cli::commands::log::evidence::open_checkpoint;
 use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
-use crate::cli::shared::progress::Progress;
+use ops_present::progress::Progress;
 use anyhow::Result;
 use clap::Args;
 use comparison::{NodeComparison, compare, statuses_with_digests};
-use control::offline::audit::{Audit, ExpectedHead, HeadCheck};
-use control::offline::{
+use ops_replay::audit::{Audit, ExpectedHead, HeadCheck};
+use ops_replay::{
     Logs, Moment, Replay, Span, horizon_of, open_after_point, open_folders, read_keyring, starting_points,
     without_empty_archives,
 };
@@ -164,7 +164,7 @@ async fn verify(global: &Global, arguments: &VerifyArguments, keyring: &Keyring)
     let hint = binding.as_ref().and_then(|binding| binding.place);
     let horizons = starting_points(&arguments.data, keyring, 0)?.horizons();
     let bytes = logs.bytes_total()?;
-    let mut progress = Progress::new(global, arguments.progress, PASSES * bytes);
+    let mut progress = Progress::new(global.format(), arguments.progress, PASSES * bytes);
     let mut folders = Vec::new();
     for data in &without_empty_archives(&arguments.data) {
         let mut folder = Folder { data: data.clone(), ..Folder::default() };

@@ -4,12 +4,12 @@
 //! cannot bootstrap a node a second time on an empty volume. `muster node --await-bootstrap` receives it over the API.
 
 use crate::cli::shared::answer::fields;
-use crate::cli::shared::interrupt::Interrupt;
+use ops_present::interrupt::Interrupt;
 use crate::cli::shared::options::Global;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use control::config::read_node_config;
-use control::dirs::create_dir;
+use ops_install::config::read_node_config;
+use ops_present::dirs::create_dir;
 use nodes::config::NodeConfig;
 use nodes_client::exit::{REFUSED, coded, usage};
 use nodes_client::stderr::say;
@@ -58,7 +58,7 @@ pub(crate) async fn run(global: &Global, arguments: &BootstrapArguments) -> Resu
 
 /// Serves the bootstrap API until the node can start. Returns false if the process was asked to stop.
 pub(super) async fn wait_with_api(config: &NodeConfig) -> Result<bool> {
-    let (mut terminate, interrupted) = (signal(SignalKind::terminate())?, control::stop::asked()?);
+    let (mut terminate, interrupted) = (signal(SignalKind::terminate())?, ops_present::stop::asked()?);
     let own = config.clone();
     let store = move |file| install(&own, &file).map(drop).map_err(|error| format!("{error:#}"));
     let server = nodes::api::bootstrap::serve(config, store)

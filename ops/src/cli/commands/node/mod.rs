@@ -5,11 +5,11 @@ pub(super) mod token;
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use crate::host::node_health::ask;
+use ops_install::host::node_health::ask;
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use control::config::read_node_config;
-use control::output::{joined, name_of};
+use ops_install::config::read_node_config;
+use ops_present::output::{joined, name_of};
 use nodes::config::NodeConfig;
 use nodes::node::NodeError;
 use nodes_api::{HealthIssueView, NotReadyReason, Readiness};
@@ -85,7 +85,7 @@ pub(crate) async fn run(global: &Global, arguments: NodeArguments) -> Result<()>
         (Some(NodeCommand::Bootstrap(arguments)), _) => bootstrap::run(global, &arguments).await,
         (Some(NodeCommand::Openapi), _) => {
             let document = serde_json::to_string_pretty(&nodes::api::openapi::openapi());
-            control::output::line(&document.context("encoding the document")?)
+            ops_present::output::line(&document.context("encoding the document")?)
         }
         (Some(NodeCommand::Token(arguments)), _) => token::run(global, arguments),
         (None, Some(RunArguments { config: path, check, await_bootstrap })) => {
@@ -167,7 +167,7 @@ fn reasons(ready: &Readiness) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use control::exit_code::code_of;
+    use ops_present::exit_code::code_of;
     use nodes_client::exit::FAILED;
     use nodes_storage::error::{Corruption, CorruptionKind};
     use std::io::{Error, ErrorKind};

@@ -9,7 +9,7 @@ use nodes::config::{TokenDigest, check_caller_name};
 use nodes_api::roles::{AccessRole, Job};
 use nodes_client::exit::usage;
 use nodes_client::random::random_text;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 
 #[derive(Args)]
 pub(crate) struct TokenArguments {

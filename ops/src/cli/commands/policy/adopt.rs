@@ -5,15 +5,15 @@ use crate::cli::shared::adoption::{
     Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet, set_of,
 };
 use crate::cli::shared::lots;
-use crate::cli::shared::moments::past_time;
+use crate::cli::shared::ops_present::times::past_time;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::rule_files::read_policies;
-use crate::honest_fleet::HonestFleet;
-use crate::scenarios::at;
+use ops_present::honest_fleet::HonestFleet;
+use ops_present::scenarios::at;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
-use control::output::{Format, counted, joined, line};
-use control::views::scenarios::steps_in_words;
+use ops_present::output::{Format, counted, joined, line};
+use ops_present::views::scenarios::steps_in_words;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 use nodes_api::{AdoptPolicies, Done, PolicyReport, PolicyText, TryScenarios, endpoints};
@@ -23,7 +23,7 @@ use projector::AdoptionPreview;
 use projector::policy::{Policy, PolicyTargets};
 use projector::scenario::{BackTestReport, ScenarioSet, Status};
 use serde::Serialize;
-use simulation::Rules;
+use ops_simulation::Rules;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -149,7 +149,7 @@ impl PolicyPlan {
 
 /// Applies the current rules to the whole range, because a policy is often written for a newly adopted rule.
 async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result<BackTestReport> {
-    let lately = Timestamp::from_millis(control::times::now().as_millis().saturating_sub(HISTORY_MILLIS));
+    let lately = Timestamp::from_millis(ops_present::times::now().as_millis().saturating_sub(HISTORY_MILLIS));
     let text = (!rules.scenarios.is_empty()).then(|| rules.scenarios.text());
     let (api, asked) =
         (api.patient(), TryScenarios { since: since.or(Some(lately)), text, policies: rules.policies });

@@ -1,15 +1,15 @@
 //! `muster replay export`: exports tables for other programs.
 
 use super::{human_skipped, skipped_in_words};
-use crate::cli::shared::interrupt::Interrupt;
+use ops_present::interrupt::Interrupt;
 use crate::cli::shared::log_files::{Files, warn_of_damage};
 use crate::cli::shared::moments::{moment, until};
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::offline::export::{Export, FileFormat, Filter, Table};
-use control::offline::{Moment, Replay, Span};
-use control::times::DAY_MILLIS;
+use ops_replay::export::{Export, FileFormat, Filter, Table};
+use ops_replay::{Moment, Replay, Span};
+use ops_present::times::DAY_MILLIS;
 use events::ids::{DeviceId, LogIndex};
 use events::vocabulary::Event;
 use events::vocabulary::shared::{FlagKind, OperationKind};
@@ -79,7 +79,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: ExportArguments) ->
         None => "the output is incomplete",
     })?;
     let mut go_on = |replay: &Replay| {
-        progress.show(replay);
+        progress.read(replay.bytes_passed(), replay.state().applied());
         interrupt.check()
     };
     let filter = Filter { since, devices: arguments.device, kinds: arguments.kind, rules: arguments.rule };

@@ -8,8 +8,8 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::rule_files::{policies_at, refuse_idle_among, refuse_idle_in, scenarios_at};
 use anyhow::Result;
 use clap::Args;
-use control::offline::back_test::since;
-use control::offline::{Moment, Span};
+use ops_replay::back_test::since;
+use ops_replay::{Moment, Span};
 use projector::policy::PolicyTargets;
 use projector::scenario::{TrialRules, shipped};
 use std::path::PathBuf;
@@ -75,7 +75,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -
     if scenarios.is_some() && report.dropped_rules > 0 {
         nodes_client::stderr::say(&format!(
             "note: this test dropped {} that --rules lacks; --add keeps all adopted rules",
-            control::output::counted(report.dropped_rules, "adopted rule")
+            ops_present::output::counted(report.dropped_rules, "adopted rule")
         ));
     }
     global.format().print(&report, human_report)

@@ -3,12 +3,12 @@
 use crate::cli::shared::lists::{Consent, ROWS_UNASKED_MAX};
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::when;
-use crate::device_list::DeviceList;
-use crate::rollouts::{failures, last_words, obstacle, pending};
+use ops_present::device_list::DeviceList;
+use ops_present::rollouts::{failures, last_words, obstacle, pending};
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use control::listing::pages;
-use control::output::{Format, Table, name_of, or_dash, table, thousands};
+use ops_present::listing::pages;
+use ops_present::output::{Format, Table, name_of, or_dash, table, thousands};
 use events::ids::{DeviceId, RolloutId};
 use events::time::Timestamp;
 use nodes_api::{AskUpdateDevices, ChangeGroup, DeviceGroups, Done, GroupQuery, UpdateDevices, endpoints};

@@ -1,12 +1,12 @@
 //! Flags for the plan of a rollout: which devices get it first, and when terminals may install it.
 
 use crate::cli::shared::durations;
-use crate::device_list::DeviceList;
-use crate::rollouts::parse_time;
-use crate::rollouts::windows::{minute, read_windows};
+use ops_present::device_list::DeviceList;
+use ops_present::rollouts::parse_time;
+use ops_present::rollouts::windows::{minute, read_windows};
 use anyhow::Result;
 use clap::Args;
-use control::times::Unit;
+use ops_present::times::Unit;
 use events::ids::DeviceId;
 use events::text::is_dash;
 use events::time::Timestamp;

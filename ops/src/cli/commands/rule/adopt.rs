@@ -6,15 +6,15 @@ use crate::cli::shared::adoption::{
 use crate::cli::shared::back_test::{SignalOptions, back_test, back_test_from_state};
 use crate::cli::shared::back_test_text::{fullest, human_report};
 use crate::cli::shared::log_files::Files;
-use crate::cli::shared::moments::past_time;
+use crate::cli::shared::ops_present::times::past_time;
 use crate::cli::shared::options::{Global, Signature};
-use crate::honest_fleet::HonestFleet;
+use ops_present::honest_fleet::HonestFleet;
 use anyhow::Result;
 use clap::Args;
-use control::exit_code::code_of;
-use control::offline::{Moment, Span};
-use control::output::{Format, counted, joined, line, size};
-use control::views::scenarios::{gaps, steps_in_words};
+use ops_present::exit_code::code_of;
+use ops_replay::{Moment, Span};
+use ops_present::output::{Format, counted, joined, line, size};
+use ops_present::views::scenarios::{gaps, steps_in_words};
 use events::time::Timestamp;
 use nodes_api::{
     AdoptScenarios, Done, RefusalCode, ScenarioReport, ScenarioStanding, ScenarioText, ScenariosInForce,
@@ -28,7 +28,7 @@ use projector::scenario::{
 };
 use projector::view::FlagView;
 use serde::Serialize;
-use simulation::Rules;
+use ops_simulation::Rules;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 

@@ -31,7 +31,7 @@ pub(super) fn withdrawn(active: &ScenarioSet) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use control::offline::{open_logs, read_keyring};
+    use ops_replay::{open_logs, read_keyring};
     use events::vocabulary::Event;
     use nodes_storage::backup::events_of;
     use std::path::PathBuf;

@@ -4,8 +4,8 @@ use super::FolderArgument;
 use crate::cli::shared::options::{Global, keyring_path};
 use anyhow::Result;
 use clap::Args;
-use control::nats::Registry;
-use control::offline::read_keyring;
+use ops_install::nats::Registry;
+use ops_replay::read_keyring;
 use std::path::PathBuf;
 
 /// Enable NATS auth callout, so that terminals log in with their provisioned key

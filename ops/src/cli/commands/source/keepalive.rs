@@ -4,7 +4,7 @@ use super::FolderArgument;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::nats::Registry;
+use ops_install::nats::Registry;
 use events::span::{self, Unit};
 
 /// Set how long a connection may be idle before the NATS server pings it

@@ -3,11 +3,11 @@
 use crate::cli::shared::options::{Global, keyring_path};
 use anyhow::Result;
 use clap::Args;
-use control::cluster::{RotatedNats, instructions, rotate_nats};
-use control::offline::read_keyring;
-use control::output::joined;
+use ops_install::cluster::{RotatedNats, instructions, rotate_nats};
+use ops_replay::read_keyring;
+use ops_present::output::joined;
 use nodes_client::context::Context;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use std::path::PathBuf;
 
 /// The maximum number of static users that the text names.

@@ -4,7 +4,7 @@ use super::FolderArgument;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::nats::Registry;
+use ops_install::nats::Registry;
 
 /// Accept WebSocket connections, for networks that allow only port 443
 ///

@@ -5,8 +5,8 @@ use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::cluster::enrol;
-use control::times::this_year;
+use ops_install::cluster::enrol;
+use ops_present::times::this_year;
 use nodes_api::roles::AccessRole;
 use std::path::PathBuf;
 

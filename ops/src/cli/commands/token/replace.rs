@@ -4,9 +4,9 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::cluster::{ReplacedToken, instructions, replace_token};
+use ops_install::cluster::{ReplacedToken, instructions, replace_token};
 use nodes_client::exit::usage;
-use nodes_common::entropy::OsEntropy;
+use platform::entropy::OsEntropy;
 use std::path::PathBuf;
 
 const OPERATOR: &str = "operator";

@@ -2,7 +2,7 @@
 
 use crate::cli::shared::lists::read_rows;
 use anyhow::{Result, ensure};
-use control::enrollment::{Link, Request};
+use ops_install::enrollment::{Link, Request};
 use events::limits::NAMING_CHARS_MAX;
 use events::text::bare;
 use nodes_client::exit::usage;

@@ -3,9 +3,9 @@
 use crate::cli::shared::options::Global;
 use anyhow::{Result, ensure};
 use clap::Args;
-use control::times::now;
+use ops_present::times::now;
 use events::ids::RegionName;
-use events::trust_bundle::{BundleError, RegionEndpoints, TrustBundle};
+use protocol::trust_bundle::{BundleError, RegionEndpoints, TrustBundle};
 use nodes::certificate_ends::Validity;
 use nodes_client::exit::usage;
 use nodes_client::files::load_toml;

@@ -6,7 +6,7 @@ use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use control::offline::read_keyring;
+use ops_replay::read_keyring;
 use nodes_api::{SignCheckpoint, endpoints};
 use nodes_client::exit::{REFUSED, coded};
 use std::path::PathBuf;

@@ -1,9 +1,9 @@
 //! Provides the Merkle tree of a log that is read from data directories.
 
 use crate::cli::shared::options::Global;
-use crate::cli::shared::progress::Progress;
+use ops_present::progress::Progress;
 use anyhow::Result;
-use control::offline::{Logs, Moment, open_folders, without_empty_archives};
+use ops_replay::{Logs, Moment, open_folders, without_empty_archives};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use nodes_client::exit::{CHECK_FAILED, coded};

@@ -4,10 +4,10 @@ use super::history::{FolderHistory, not_proven};
 use super::{open_note, put, read_document};
 use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
-use crate::cli::shared::progress::Progress;
+use ops_present::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use control::offline::{Erasures, Moment, Span, items_about, open_replay, read_keyring};
+use ops_replay::{Erasures, Moment, Span, items_about, open_replay, read_keyring};
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
@@ -125,11 +125,11 @@ fn the_item(
 ) -> Result<u32> {
     let span = Span { since: Moment::Index(index), until: Moment::Index(index) };
     let mut replay = open_replay(&arguments.data, keyring, span)?;
-    let mut progress = Progress::new(global, arguments.progress, replay.logs.bytes_total()?);
+    let mut progress = Progress::new(global.format(), arguments.progress, replay.logs.bytes_total()?);
     while let Some(entry) = replay.read_up_to(span.until)? {
         if entry.entry.at.index < index {
             replay.apply(&entry)?;
-            progress.show(&replay);
+            progress.read(replay.bytes_passed(), replay.state().applied());
             continue;
         }
         progress.end();

@@ -1,10 +1,10 @@
 //! Checks the files of one directory: frames, the order of the entries, and that each can be read.
 
 use crate::cli::commands::log::PrintedEntry;
-use crate::cli::shared::progress::Progress;
+use ops_present::progress::Progress;
 use anyhow::Result;
-use control::offline::audit::sizes_in;
-use control::offline::{BytesRead, entries_end};
+use ops_replay::audit::sizes_in;
+use ops_replay::{BytesRead, entries_end};
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::keyring::Keyring;
 use nodes_storage::disk::OsDisk;

@@ -1,7 +1,7 @@
 //! Prints the result of `muster log verify` for display.
 
 use super::{Folder, VerifyReport};
-use control::output::counted;
+use ops_present::output::counted;
 
 pub(super) fn human(report: &VerifyReport) -> String {
     let heading = |fault| match report.nodes.iter().find(|node| node.fault().as_ref() == Some(fault)) {

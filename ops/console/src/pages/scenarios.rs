@@ -1,0 +1,308 @@
+//! The page of detection rules (scenarios), with their counts of flags and false positives. A user can edit the rules
+//! here, test them against the log and the simulated legitimate fleet, and adopt them.
+
+use super::chart::small_chart;
+use super::forms::{Fields, Forms, hidden};
+use super::parts::{prose, sentence, table, time};
+use super::policies::policies;
+use super::rule_titles::RuleTitles;
+use super::{Page, page};
+use crate::form::Form;
+use crate::{Console, Shared};
+use ops_present::honest_fleet::HonestFleet;
+use axum::body::Bytes;
+use axum::extract::State;
+use ops_present::output::thousands;
+use ops_present::views::scenarios::gaps;
+use ops_present::views::scenarios::{adopted_at, in_force, shown_status, steps_in_words, why_inactive};
+use ops_present::views::series::flags_of;
+use events::ids::LogIndex;
+use events::vocabulary::shared::FlagKind;
+use maud::{Markup, html};
+use nodes_api::{RefusalCode, ScenarioStanding, ScenariosInForce, TryScenarios, endpoints};
+use nodes_client::exit::refusal_of;
+use projector::scenario::{BackTestReport, ScenarioSet, default_title, shipped};
+use projector::view::{AllowanceView, Charts, FlagSubject};
+use ops_simulation::Rules;
+
+/// The number of days in the chart. Without adopted scenarios, flags are counted over the same time.
+const DAYS: usize = 30;
+const FINDINGS_SHOWN: usize = 20;
+
+/// The edited set, and the result of its test.
+struct Draft<'a> {
+    text: &'a str,
+    /// The log index of the adoption that was active when the user loaded this page.
+    since: Option<LogIndex>,
+    report: Result<BackTestReport, TestFailure>,
+    /// The set's effect on the simulated legitimate fleet; `None` if the set cannot be parsed.
+    honest_fleet: Option<Markup>,
+}
+
+/// Why there is no result.
+struct TestFailure {
+    why: String,
+    /// The set is valid, but no node can test it.
+    may_be_adopted: bool,
+}
+
+impl TestFailure {
+    fn of(error: &anyhow::Error) -> Self {
+        let refusal = refusal_of(error);
+        let may_be_adopted = matches!(refusal, Some(RefusalCode::Declined | RefusalCode::TimedOut));
+        TestFailure { why: format!("{error:#}"), may_be_adopted }
+    }
+}
+
+pub(crate) async fn show(State(console): Shared) -> Page {
+    let (known, charts, reactions) = tokio::join!(
+        in_force(&console.api),
+        console.api.get(endpoints::CHARTS),
+        console.api.get(endpoints::POLICIES)
+    );
+    let charts = charts.unwrap_or_default();
+    let known = known?;
+    let main = if known.adopted.is_some() {
+        screen(&Forms::of(&console), &known, &charts, None)
+    } else {
+        built_in(&charts)
+    };
+    // Nodes of an earlier version have no policies.
+    let main = html! { (main) @if let Ok(reactions) = &reactions { (policies(reactions, &RuleTitles::of(&known))) } };
+    Ok(page(&console, "/scenarios", "Detection rules", &main))
+}
+
+/// Tests the edited set on the log and on the legitimate fleet, and adopts nothing.
+pub(crate) async fn try_out(State(console): Shared, body: Bytes) -> Page {
+    let form = Form::read(&body);
+    let text = form.get("text");
+    // The node reads its whole log, so this may take long.
+    let (patient, asked) =
+        (console.api.patient(), TryScenarios { since: None, text: Some(text.to_owned()), policies: None });
+    let (known, charts, report) = tokio::join!(
+        in_force(&console.api),
+        console.api.get(endpoints::CHARTS),
+        patient.post(endpoints::BACK_TEST, &asked)
+    );
+    let (known, report) = (known?, report.map_err(|error| TestFailure::of(&error)));
+    let is_sound = report.as_ref().err().is_none_or(|failure| failure.may_be_adopted);
+    let honest_fleet =
+        match ScenarioSet::read_adopted(&projector::with_released_names(text)).ok().filter(|_| is_sound) {
+            Some(set) => Some(on_honest_fleet(&console, &known, set).await?),
+            None => None,
+        };
+    let draft = Draft { text, honest_fleet, since: form.get("since").parse().ok(), report };
+    let main = screen(&Forms::of(&console), &known, &charts.unwrap_or_default(), Some(&draft));
+    Ok(page(&console, "/scenarios", "Detection rules", &main))
+}
+
+/// The effect of a set on the simulated legitimate fleet, under the active policies.
+async fn on_honest_fleet(
+    console: &Console,
+    known: &ScenariosInForce,
+    scenarios: ScenarioSet,
+) -> anyhow::Result<Markup> {
+    let before = ScenarioSet::read_adopted(known.adopted.as_ref().map_or("", |adopted| &adopted.text))?;
+    let policies = console.api.get(endpoints::POLICIES).await?.adopted.map(|adopted| adopted.text);
+    let fleet = HonestFleet::judged_by(Rules { scenarios: scenarios.clone(), policies }).await?;
+    let rows = fleet.rows(|rule| before.get(rule) != scenarios.get(rule));
+    Ok(html! {
+        section.panel #honest-fleet {
+            h2 { "Simulation with legitimate terminals" }
+            p.said.bad[fleet.hit > 0].warn[fleet.hit == 0 && fleet.findings() > 0] { (sentence(&fleet.verdict())) }
+            @if !rows.is_empty() { (table(&["Rule", "Flags", "Legitimate terminals", "Response"], rows.iter().map(|row| html! { tr { @for cell in row { td.free { (cell) } } } }))) }
+            @if let Some(limit) = fleet.limit() { p.quiet { (sentence(&limit)) } }
+        }
+    })
+}
+
+fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Markup {
+    let adopted = known.adopted.as_ref();
+    let fields = forms.may(endpoints::ADOPT_SCENARIOS.right()).then(|| forms.fields("adopt"));
+    let of_scenarios = known.scenarios.iter().map(|scenario| (scenario, shown_status(scenario)));
+    let mut scenarios: Vec<_> =
+        of_scenarios.chain(known.proven.iter().map(|proof| (proof, "proven"))).collect();
+    // List scenarios that have raised flags first.
+    scenarios.sort_by_key(|(scenario, _)| std::cmp::Reverse((scenario.open, scenario.raised)));
+    let titles = RuleTitles::of(known);
+    let text = draft.map(|draft| draft.text).or(adopted.map(|adopted| adopted.text.as_str()));
+    html! {
+        div.title {
+            h1 { "Detection rules" }
+            @if let Some(adopted) = adopted { p.quiet { "adopted by " bdi { (adopted.by) } ": " bdi { (adopted.reason) } } }
+        }
+        @if let Some(newer) = adopted.filter(|_| draft.and_then(|draft| draft.since).is_some_and(|since| since < adopted_at(known))) {
+            p.said.warn role="alert" {
+                "While you were editing, other rules were adopted by " bdi { (newer.by) } ". Your version has not been adopted. "
+                "If you adopt your version unchanged, you overwrite that change."
+            }
+            details.panel.edit {
+                summary { "Currently active rules" }
+                textarea readonly rows="22" aria-label="Currently active rules" { (newer.text) }
+            }
+        }
+        @if let Some(honest_fleet) = draft.and_then(|draft| draft.honest_fleet.as_ref()) { (honest_fleet) }
+        @match draft.map(|draft| (draft.text, &draft.report)) {
+            Some((text, Ok(report))) => (test_result(fields, report, text, adopted_at(known))),
+            Some((text, Err(untested))) => {
+                p.said.bad role="alert" { (sentence(&untested.why)) }
+                @if untested.may_be_adopted { section.panel { (adoption(fields, text, adopted_at(known), "Adopt without testing")) } }
+            }
+            None => {}
+        }
+        section.panel { (table(&["Rule", "Status.minor", &format!("{DAYS} days.minor"), "Per day.number.minor", "Open.number", "Precision.number.minor", "Policy.minor"], scenarios.into_iter().map(|(scenario, status)| row(scenario, status, known, &titles, charts)))) }
+        details.panel.edit open[draft.is_some()] {
+            summary { "Edit rules" }
+            form method="post" action="/scenarios" {
+                input type="hidden" name="since" value=(adopted_at(known));
+                label { "Rules (scenarios) in TOML. A rule that you remove here is deactivated."
+                    textarea name="text" rows="22" spellcheck="false" maxlength="65536" { (text.unwrap_or_default()) }
+                }
+                button { "Test against the log" }
+                p.quiet { "The rules are also tested against a simulated fleet of legitimate terminals. Testing changes nothing." }
+            }
+        }
+        (left_alone(&known.allowed))
+    }
+}
+
+fn row(
+    scenario: &ScenarioStanding,
+    status: &str,
+    known: &ScenariosInForce,
+    titles: &RuleTitles,
+    charts: &Charts,
+) -> Markup {
+    // Charts count by kind, so one describes a rule only if no other rule has raised that kind.
+    let of_kind = known
+        .scenarios
+        .iter()
+        .chain(&known.proven)
+        .filter(|it| it.raised > 0 && it.raises == scenario.raises);
+    let has_chart = scenario.raised > 0 && of_kind.count() == 1;
+    html! {
+        tr id={ "rule-" (scenario.name) } {
+            td.free.rule {
+                a href=(super::cases::link(&scenario.name)) { (titles.title(&scenario.name)) } " " code.minor { (scenario.name) }
+                @if let Some(summary) = titles.summary(&scenario.name) { br; small { (summary) } }
+                @if let Some(why) = why_inactive(scenario) { br; small.inactive { (sentence(&why)) } }
+            }
+            td.minor { span.state.suspect[matches!(status, "experimental" | "inactive")] { (status) } }
+            td.minor { @if has_chart { (drawn(scenario.raises.as_str(), charts)) } }
+            td.number.minor { @if scenario.raised == 0 { span.quiet { "0" } } @else { (format!("{:.1}", scenario.raised_per_day)) } }
+            td.number { @if scenario.open == 0 { span.quiet { "0" } } @else { (thousands(scenario.open)) } }
+            td.number.minor { @match scenario.precision { Some(part) => (format!("{:.0} %", part * 100.0)), None => span.quiet { "–" } } }
+            td.minor {
+                @if scenario.answered_by.is_empty() { span.quiet { "none" } }
+                @for (at, policy) in scenario.answered_by.iter().enumerate() { @if at > 0 { ", " } a href="#policies" { (policy) } }
+            }
+        }
+    }
+}
+
+fn drawn(kind: &str, charts: &Charts) -> Markup {
+    let all = flags_of(charts, kind);
+    let newest = &all[all.len().saturating_sub(DAYS)..];
+    let mut values = vec![0; DAYS - newest.len()];
+    values.extend_from_slice(newest);
+    let sum: u64 = newest.iter().sum();
+    small_chart(&values, &format!("{} flags in {DAYS} days", thousands(sum)))
+}
+
+/// The result of the test, and the button that adopts the same text.
+fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, since: LogIndex) -> Markup {
+    let tested = ScenarioSet::read_adopted(&projector::with_released_names(text)).unwrap_or_default();
+    let title = |rule: &str| tested.get(rule).map_or_else(|| default_title(rule), |rule| rule.shown_title());
+    let findings = |head: &str, count: u32, findings: Vec<(&str, &FlagSubject)>| {
+        html! {
+            @if count > 0 {
+                h3 { (thousands(count)) " " (head) }
+                ul.plainlist { @for (rule, subject) in findings.iter().take(FINDINGS_SHOWN) { li { strong { (title(rule)) } " " (subject) } } }
+                @if count as usize > FINDINGS_SHOWN { p.quiet { "Further flags are not shown." } }
+            }
+        }
+    };
+    html! {
+        section.panel {
+            h2 { "Test result" }
+            p.lead { (thousands(report.gained_count)) " new flags, " (thousands(report.lost_count)) " missing, " (thousands(report.same_count)) " unchanged." }
+            p { (sentence(&steps_in_words(report))) }
+            @for hits in &report.scenarios { @for gap in gaps(hits) { p.quiet { (title(&hits.scenario)) ": " (prose(&gap)) } } }
+            div.columns {
+                div { (findings("raised only by the new rules", report.gained_count, report.gained.iter().map(|flag| (flag.rule(), &flag.subject)).collect())) }
+                div { (findings("no longer raised by the new rules", report.lost_count, report.lost.iter().map(|flag| (flag.name(), &flag.subject)).collect())) }
+            }
+            (adoption(fields, text, since, "Adopt the new rules"))
+        }
+    }
+}
+
+/// `fields` is `None` if the user may test but not adopt.
+fn adoption(fields: Option<Fields>, text: &str, since: LogIndex, button: &str) -> Markup {
+    let Some(fields) = fields else {
+        return html! { p.quiet { "An analyst or an operator can adopt these rules." } };
+    };
+    html! {
+        form method="post" action="/act/scenarios" {
+            input type="hidden" name="text" value=(text);
+            input type="hidden" name="since" value=(since);
+            (fields.reason()) button { (button) }
+        }
+    }
+}
+
+fn left_alone(allowed: &[AllowanceView]) -> Markup {
+    html! {
+        @if !allowed.is_empty() {
+            section.panel {
+                h2 { "Exceptions" }
+                ul.plainlist { @for one in allowed { li { strong { (one.subject) } " until " (time(one.until)) br; small { bdi { (one.by) } ": " (one.reason) } } } }
+            }
+        }
+    }
+}
+
+/// Before the first adoption only the built-in detection works.
+fn built_in(charts: &Charts) -> Markup {
+    let kinds = FlagKind::ALL.iter().map(|kind| kind.as_str());
+    let hits = kinds.map(|kind| (kind, flags_of(charts, kind).iter().rev().take(DAYS).sum::<u64>()));
+    let hits: Vec<_> = hits.filter(|(_, count)| *count > 0).collect();
+    html! {
+        div.title { h1 { "Detection rules" } }
+        div.nothing {
+            h2 { "No rules are adopted" }
+            p.quiet { "Built-in detection covers clones, replays, guessed codes and tampering." }
+            form method="post" action="/scenarios" { (hidden("text", shipped().text())) button { "Test the default rules" } }
+        }
+        @if !hits.is_empty() {
+            section.panel {
+                table.list {
+                    thead { tr { th { "Kind" } th { (DAYS) " days" } th.number { "Flags" } } }
+                    tbody { @for (kind, count) in hits { tr { td { a href=(super::cases::link(kind)) { (default_title(kind)) } } td { (drawn(kind, charts)) } td.number { (thousands(count)) } } } }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_that_cannot_fire_names_the_missing_fact() {
+        let known: ScenariosInForce = serde_json::from_value(serde_json::json!({
+            "adopted": null, "allowed": [],
+            "scenarios": [{
+                "name": "rented", "version": 1, "status": "stable", "raises": "code_reuse", "says": "", "raised": 0,
+                "raised_per_day": 0.0, "open": 0, "cleared": 0, "precision": null, "missing_facts": ["asn"],
+            }],
+        }))
+        .expect("a list of rules");
+        let shown = screen(&Forms::example(&[], ""), &known, &Charts::default(), None).into_string();
+        assert!(
+            shown.contains(">inactive<") && shown.contains(">asn<") && !shown.contains(">stable<"),
+            "{shown}"
+        );
+    }
+}
