@@ -210,6 +210,11 @@ impl ArchivedBatch {
     pub fn decode_events(&self) -> impl ExactSizeIterator<Item = Result<Event, EventError>> + '_ {
         self.events.iter().map(|event| Event::decode(event.kind.to_native(), &event.bytes))
     }
+
+    /// The kinds of the events, which are not decoded.
+    pub fn kinds(&self) -> impl Iterator<Item = u16> + '_ {
+        self.events.iter().map(|event| event.kind.to_native())
+    }
 }
 
 impl Batch {

@@ -13,7 +13,7 @@
 //!   leadership.
 //! - Only a node whose clock agrees with a majority timestamps entries (protocol.md rule 10).
 //! - No event is committed before its feature level is active, whatever proposed it, because older members would halt
-//!   on it.
+//!   on it. Once no member proposes a retired kind of event, none is committed.
 //! - While the fence is closed, only the start of a generation is proposed.
 //! - A batch with an [`Authorization`] is authorized again before it goes to another leader, or into another term of this
 //!   node. A deposed leader's own entry can be committed only ahead of everything that its successor writes.
@@ -40,6 +40,7 @@ use platform::entropy::Entropy;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
+use projector::Projector;
 use projector::outcome::Outcomes;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,8 +51,6 @@ use tracing::{Instrument, Span};
 /// The number of operator writes that one node can have in flight, each in its own batch sequence (lane). The projector
 /// remembers the lanes of three processes.
 const LANES: usize = 128;
-/// Below this feature level, the projector remembers too few lanes.
-const LEVEL_OF_LANES: u16 = 11;
 
 /// The proposer's dependencies.
 pub struct ProposerDeps {
@@ -164,13 +163,11 @@ impl Proposer {
         events: &[Event],
         authorization: Option<Authorization<'_, E>>,
     ) -> Result<Outcomes, E> {
-        if self.0.deps.projector.read(|projector| projector.has_level(LEVEL_OF_LANES)) {
-            let _one_is_free = self.wait_for(self.0.free_lanes.acquire()).await?;
-            // Use the first free lane, so that on an idle node a write that timed out cannot be applied after the next
-            // one. The scan finds none if other writes take the later lanes while earlier ones become free.
-            if let Some(mut last) = self.0.lanes.iter().find_map(|lane| lane.try_lock().ok()) {
-                return self.propose_after(&mut last, events, authorization).await;
-            }
+        let _one_is_free = self.wait_for(self.0.free_lanes.acquire()).await?;
+        // Use the first free lane, so that on an idle node a write that timed out cannot be applied after the next
+        // one. The scan finds none if other writes take the later lanes while earlier ones become free.
+        if let Some(mut last) = self.0.lanes.iter().find_map(|lane| lane.try_lock().ok()) {
+            return self.propose_after(&mut last, events, authorization).await;
         }
         let mut last = self.wait_for(self.0.in_turn.lock()).await?;
         self.propose_after(&mut last, events, authorization).await
@@ -354,6 +351,9 @@ impl Proposer {
             );
             return Err(ProposeError::Unavailable { why });
         }
+        if let Some(name) = deps.projector.read(|projector| retired_event(projector, batch)) {
+            return Err(ProposeError::Malformed { why: format!("the event `{name}` is only replayed from old logs") });
+        }
         deps.clock_guard.judged().await;
         if let Some(why) = self.blocking_fence(batch) {
             return Err(ProposeError::Unavailable { why: why.to_string() });
@@ -404,6 +404,11 @@ impl Proposer {
         let mut metrics = self.0.deps.raft.server_metrics();
         let _ = tokio::time::timeout(pause, metrics.changed()).await;
     }
+}
+
+/// The name of an event in the batch that may no longer enter the log.
+fn retired_event(projector: &Projector, batch: &[u8]) -> Option<&'static str> {
+    batch::access(batch).ok()?.kinds().filter_map(Event::name_of).find(|name| projector.is_retired(name))
 }
 
 fn decode(outcomes: &[u8]) -> Result<Outcomes, ProposeError> {

@@ -153,6 +153,9 @@ pub const TRIALS: u16 = 15;
 pub const AUDITED_CREATIONS: u16 = 15;
 
 // Level 16
+
+/// The leader refuses the events that only `legacy` modules apply.
+pub const RETIRED_EVENTS: u16 = 16;
 /// Revoking an admin suspends the `admin` and `operator` tokens that it issued.
 pub const TOKEN_SUSPENSIONS: u16 = 16;
 /// The state records the last entry that rewrapped secrets, so that nodes know which backups need an old device key.

@@ -121,7 +121,7 @@ impl Follower {
 
 /// Fetches the keys, which also checks the login.
 pub async fn fetch_keys(api: &Api, cluster: ClusterId) -> Result<AuthorizerKeys> {
-    let keys: AuthorizerKeys = api.get(endpoints::AUTHORIZER_KEYS).await.map_err(explain)?;
+    let keys: AuthorizerKeys = api.get(endpoints::AUTHORIZER_KEYS).await?;
     ensure!(
         keys.cluster == cluster,
         "the nodes belong to cluster {}, but the context names {cluster}",
@@ -146,7 +146,7 @@ pub async fn fetch_unknown_plans(
 
 /// Needs the role `admin`.
 pub async fn rotate_keys(api: &Api, request: &RotateAuthorizerKeys) -> Result<Done> {
-    api.post(endpoints::ROTATE_AUTHORIZER_KEYS, request).await.map_err(explain)
+    api.post(endpoints::ROTATE_AUTHORIZER_KEYS, request).await
 }
 
 /// Sends a usage report, in parts if it is long. A failed report is not retried, because an ongoing attack appears in the
@@ -159,7 +159,7 @@ pub async fn send_report(api: &Api, report: &UsageReport) -> Result<UsageReceipt
             sessions,
             ..*report
         };
-        api.post(endpoints::REPORT_USAGE, &part).await.map_err(explain).context("sending a usage report")
+        api.post(endpoints::REPORT_USAGE, &part).await.context("sending a usage report")
     };
     let mut parts = report.violations.chunks(VIOLATIONS_MAX);
     let mut total = send(parts.next().unwrap_or_default(), report.sessions.clone()).await?;
@@ -171,17 +171,8 @@ pub async fn send_report(api: &Api, report: &UsageReport) -> Result<UsageReceipt
     Ok(total)
 }
 
-/// Sends the status to every node. Failures are ignored, because the feed already reports connection problems, and nodes
-/// before 0.3.0 do not have the route.
+/// Sends the status to every node. Failures are ignored, because the feed already reports connection problems.
 pub async fn send_status(api: &Api, status: &AuthorizerStatus, within: Duration) {
     api.notify_each(endpoints::REPORT_AUTHORIZER_STATUS, status, within).await;
 }
 
-fn explain(error: anyhow::Error) -> anyhow::Error {
-    match refusal_of(&error) {
-        Some(RefusalCode::NotFound) => {
-            coded(UNREACHABLE, "the node is older than muster 0.2.0; upgrade all nodes first")
-        }
-        _ => error,
-    }
-}

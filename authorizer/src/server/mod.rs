@@ -20,7 +20,6 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use metrics::Metrics;
-use nodes_api::DeviceLimit;
 use nodes_client::Api;
 use nodes_client::context::Context;
 use platform::clock::Clock;
@@ -236,7 +235,6 @@ async fn follow(shared: Arc<Shared>, mut follower: Follower, stopping: Cancellat
 
 async fn report(shared: Arc<Shared>, api: Api, instance: String, stopping: CancellationToken) {
     let (mut has_rules, mut has_failed, mut window_start) = (true, false, Instant::now());
-    let mut accepts_share = false;
     let mut reloads = shared.reloads.subscribe();
     loop {
         let window = Duration::from_secs(shared.authorizer.config().report_interval.into());
@@ -246,13 +244,11 @@ async fn report(shared: Arc<Shared>, api: Api, instance: String, stopping: Cance
             () = sleep_until(window_start + window) => window_start = Instant::now(),
         }
         let (authorizer, instance, now) = (shared.authorizer.clone(), instance.clone(), shared.clock.now());
-        let Ok(mut report) =
+        let Ok(report) =
             tokio::task::spawn_blocking(move || authorizer.take_report(&instance, now)).await
         else {
             return;
         };
-        // An older node would refuse the whole report.
-        report.violations.retain(|violation| accepts_share || violation.limit != DeviceLimit::Share);
         // The cluster would mistake a late report for a current one.
         let sent = timeout(window.max(Duration::from_secs(5)), send_report(&api, &report));
         let Some(sent) = stopping.run_until_cancelled(sent).await else { return };
@@ -269,7 +265,6 @@ async fn report(shared: Arc<Shared>, api: Api, instance: String, stopping: Cance
             Ok(_) | Err(_) => {}
         }
         has_failed = sent.is_err();
-        accepts_share = sent.is_ok_and(|receipt| receipt.accepts_share);
     }
 }
 

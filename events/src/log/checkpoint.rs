@@ -79,12 +79,6 @@ impl Checkpoint {
         self.signature_under(self.newest_origin(), key)
     }
 
-    /// Signs without a generation in the origin, for clusters with older members, which would reject the newer form.
-    #[must_use]
-    pub fn signature_for_older_members(&self, key: &SigningKey) -> Vec<u8> {
-        self.signature_under(Origin::Cluster, key)
-    }
-
     fn signature_under(&self, origin: Origin, key: &SigningKey) -> Vec<u8> {
         let mut signature = key_id(&key.public()).to_vec();
         signature.extend_from_slice(&key.sign_sha256_der(self.text(origin).as_bytes()));
@@ -285,7 +279,7 @@ mod tests {
         let origin = |note: &str| note.lines().next().unwrap().to_owned();
         assert_eq!(origin(&before.sign(&key(3))), format!("muster/{}", checkpoint().cluster));
         assert_ne!(origin(&before.sign(&key(3))), origin(&checkpoint().sign(&key(3))));
-        let old = checkpoint().signature_for_older_members(&key(3));
+        let old = checkpoint().signature_under(Origin::Cluster, &key(3));
         assert_eq!(checkpoint().verify(&old, &key(3).public()), Ok(()));
         let note = checkpoint().note(&old, &key(3).public());
         assert_eq!(origin(&note), origin(&before.sign(&key(3))));

@@ -196,7 +196,7 @@ pub enum DeviceLimit {
     Requests,
     Sessions,
     Networks,
-    /// Requests that a queue refused while the device was far above its share. See `accepts_share`.
+    /// Requests that a queue refused while the device was far above its share.
     Share,
 }
 
@@ -231,7 +231,7 @@ pub struct UsageReceipt {
     pub dropped: u32,
     /// Whether any adopted scenario counts usage reports.
     pub has_rules: bool,
-    /// Whether all nodes accept the limit `share`, which needs feature level 15.
+    /// Always true. Authorizers of version 0.5.0 report the limit `share` only after they have seen it.
     #[serde(default)]
     pub accepts_share: bool,
 }

@@ -69,7 +69,7 @@ pub struct RequestMinute {
     pub refused: u64,
 }
 
-/// One authorizer process. The optional fields are null if it sends only usage reports, as version 0.2.0 does.
+/// One authorizer process. The optional fields can be null until its first status arrives.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuthorizerView {
     /// The name of its token or certificate.
@@ -87,7 +87,7 @@ pub struct AuthorizerView {
     /// As of its last report.
     pub uptime_seconds: Option<u64>,
     pub requests: Option<AuthorizerRequests>,
-    /// The newest key set whose license tokens it accepts. Version 0.2.0 reports none, and accepts only the oldest.
+    /// The newest key set whose license tokens it accepts.
     #[serde(default)]
     pub key_set: Option<u32>,
     /// The newest ticket key whose access tokens it accepts.

@@ -87,7 +87,7 @@ pub struct KeyUse {
     /// The key's number in the keyring.
     pub key: u32,
     pub secrets: u64,
-    /// For a session key: the number of terminals whose current session uses it. Older nodes omit it.
+    /// For a session key: the number of terminals whose current session uses it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terminals: Option<u64>,
     /// For an old device key: a backup of the responding node that needs it.

@@ -1,4 +1,4 @@
-//! Muster's custom HTTP headers. Older nodes ignore them.
+//! Muster's custom HTTP headers.
 
 /// Request header. With the value `current`, the node first makes sure that it has applied every acknowledged write.
 pub const READ_HEADER: &str = "muster-read";

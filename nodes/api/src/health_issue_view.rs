@@ -1,7 +1,6 @@
 //! Health issues as the API reports them.
 
-use crate::NatsView;
-use crate::health_issues::{self, Finding, NotReadyCode, Seen, Severity};
+use crate::health_issues::{Finding, NotReadyCode, Seen, Severity};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -34,17 +33,6 @@ impl From<Finding> for HealthIssueView {
             guide: trouble.guide(),
             not_ready: trouble.unready,
             of_cluster: trouble.seen == Seen::ByAllNodes,
-        }
-    }
-}
-
-impl NatsView {
-    /// Derives the issue from an older node's status, which has no further details.
-    #[must_use]
-    pub fn trouble(&self) -> Option<Finding> {
-        match &self.refused {
-            Some(why) => Some(health_issues::NATS_REFUSES.because(why)),
-            None => (!self.connected).then(|| health_issues::NATS_UNREACHABLE.found()),
         }
     }
 }

@@ -177,20 +177,16 @@ pub struct Status {
     /// Active rules that harm legitimate customers, each with its remedy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub harmful_rules: Vec<String>,
-    /// The feature level that this node supports, and the level that is active. Older nodes omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub level: Option<u16>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub level_in_force: Option<u16>,
-    /// The heartbeat interval assigned to terminals. Nodes before 0.2.0 omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub heartbeat_ms: Option<u32>,
+    /// The feature level that this node supports, and the level that is active.
+    pub level: u16,
+    pub level_in_force: u16,
+    /// The heartbeat interval assigned to terminals.
+    pub heartbeat_ms: u32,
     pub members: Vec<MemberView>,
     /// A digest of this node's configured webhook receivers, which should be the same on every node. 0 if
-    /// there are no receivers. Older nodes omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub webhook_receivers: Option<u32>,
-    /// Null if `[retention]` is not configured. Older nodes omit it.
+    /// there are no receivers.
+    pub webhook_receivers: u32,
+    /// Null if `[retention]` is not configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveView>,
     /// The last horizon for which this node has finished deleting since it started.
@@ -199,20 +195,13 @@ pub struct Status {
     /// The last entry that has not expired, and that this node has never received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_missing_entry: Option<LogIndex>,
-    /// Older nodes omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub distance: Option<DistanceView>,
-    /// Older nodes omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub nats: Option<NatsView>,
+    pub distance: DistanceView,
+    pub nats: NatsView,
     pub counts: Counts,
-    /// Older nodes omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub recent_heartbeats: Option<RecentHeartbeats>,
+    pub recent_heartbeats: RecentHeartbeats,
     /// Previously seen licensed terminals that missed more than three heartbeats because they are off,
-    /// disconnected or rejected. Older nodes omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub silent: Option<u64>,
+    /// disconnected or rejected.
+    pub silent: u64,
     /// Counts of silent and recently seen terminals, by the region in which they were last seen.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub terminals: BTreeMap<String, RegionTerminalsView>,
@@ -230,10 +219,10 @@ pub struct Status {
     pub lacking_keys: Vec<KeyUse>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates: Option<InstalledCertificates>,
-    /// The keys that this node has loaded. Nodes before 0.3.0 omit it.
+    /// The keys that this node has loaded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<LoadedKey>,
-    /// The authorizers of the whole cluster. Omitted if there are none, and by nodes before 0.3.0.
+    /// The authorizers of the whole cluster. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub authorizers: Vec<AuthorizerView>,
     /// Their requests in the last hour, oldest first. Omits minutes without a report, and those before this node started.
@@ -241,9 +230,8 @@ pub struct Status {
     pub recent_requests: Vec<RequestMinute>,
     /// Counters since the process started, by name.
     pub counters: BTreeMap<String, u64>,
-    /// Health issues that this node has detected. Older nodes omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub troubles: Option<Vec<HealthIssueView>>,
+    /// Health issues that this node has detected.
+    pub troubles: Vec<HealthIssueView>,
 }
 
 /// Heartbeats in the last minute or heartbeat interval, whichever is longer. The window is shorter after startup.

@@ -32,8 +32,7 @@ pub struct LicenseDone {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenLeft {
     pub device: DeviceId,
-    /// True if the terminal deletes the token with its next verdict. False while older members, which do not
-    /// support this, are running.
+    /// Always true: the terminal deletes the token with its next verdict.
     pub recalled: bool,
     /// The latest time until which the terminal can keep working if it receives no verdict.
     pub until: Timestamp,

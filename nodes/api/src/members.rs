@@ -10,7 +10,6 @@ pub struct MemberView {
     pub name: String,
     pub region: String,
     pub address: String,
-    /// Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standing: Option<MembershipStatus>,
     /// Always true for the responding node itself.

@@ -12,6 +12,9 @@ use projector::{AdoptionPreview, CaseView, EscalationView, HeldStep, PartView, P
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+/// The maximum number of cases in one decision.
+pub const CASES_MAX: usize = 1_000;
+
 /// The active policies, and how close the circuit breaker is to its limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Policies {

@@ -32,10 +32,10 @@ pub struct ScenariosInForce {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ScenarioStanding {
     pub name: String,
-    /// A short name for people. Empty from nodes of earlier versions.
+    /// A short name for people.
     #[serde(default)]
     pub title: String,
-    /// What it detects, in one sentence. Empty from nodes of earlier versions.
+    /// What it detects, in one sentence.
     #[serde(default)]
     pub summary: String,
     pub version: u32,

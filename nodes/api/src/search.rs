@@ -86,7 +86,6 @@ pub struct FoundDevice {
     pub device: DeviceId,
     pub legitimacy: Legitimacy,
     pub label: Option<String>,
-    /// Nodes before 0.2.0 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<Service>,
 }
@@ -109,7 +108,7 @@ pub struct FoundLicense {
     pub serial: Option<u32>,
     pub reseller: Option<String>,
     pub reference: Option<String>,
-    /// The code's plan. Nodes before 0.2.0 omit it.
+    /// The code's plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<Plan>,
     /// The `kind` of the code's batch.

@@ -40,9 +40,9 @@ impl NodeResponse {
             StatusCode::GATEWAY_TIMEOUT => {
                 NodeResponse::Unavailable(why, code.or(Some(RefusalCode::Unknown)))
             }
-            // Another node may support the route. Keep the error code, for callers that have a fallback.
+            // Another node may support the route.
             StatusCode::NOT_FOUND if is_unknown_route(bytes) => {
-                NodeResponse::Unavailable(OLDER_NODE.to_owned(), code)
+                NodeResponse::Unavailable(OLDER_NODE.to_owned(), Some(RefusalCode::Unavailable))
             }
             StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => {
                 NodeResponse::Unavailable(why, code)
@@ -82,8 +82,7 @@ impl NodeResponse {
     }
 }
 
-/// Nodes before 0.4.0 lack the field, but their message can no longer change.
 fn is_unknown_route(body: &[u8]) -> bool {
     serde_json::from_slice::<Refusal>(body)
-        .is_ok_and(|refusal| refusal.unknown_route || refusal.message == "there is no such path")
+        .is_ok_and(|refusal| refusal.unknown_route)
 }

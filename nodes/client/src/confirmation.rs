@@ -90,7 +90,7 @@ impl Api {
                     }
                 }
             }
-            // Sent in the body, where an older node rejects it. An older node would silently ignore a query parameter.
+            // Sent in the body, so that a node that does not know it rejects the request.
             Confirmation::DryRun => {
                 let mut fields: Map<String, Value> = serde_json::from_slice(body)?;
                 fields.insert(DRY_RUN.to_owned(), true.into());

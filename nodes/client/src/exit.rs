@@ -105,17 +105,6 @@ pub fn is_unsupported(error: &anyhow::Error) -> bool {
         .is_some_and(|coded| coded.code == UNREACHABLE && coded.message.contains(crate::answer::OLDER_NODE))
 }
 
-/// The error code for a command's JSON output. A route that no node has yet is reported as unavailable.
-#[must_use]
-pub fn reported_refusal(error: &anyhow::Error) -> Option<RefusalCode> {
-    match refusal_of(error) {
-        Some(RefusalCode::NotFound) if explicit_code(error) == Some(UNREACHABLE) => {
-            Some(RefusalCode::Unavailable)
-        }
-        other => other,
-    }
-}
-
 /// Separates a cluster refusal, as a message, from other errors, for callers that continue after a refusal.
 pub fn catch_refusal<T>(answer: anyhow::Result<T>) -> anyhow::Result<Result<T, String>> {
     match answer {

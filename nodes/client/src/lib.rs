@@ -193,12 +193,6 @@ impl Api {
         since: LogIndex,
         is_changed: impl Fn() -> F,
     ) -> Result<Option<T>> {
-        // Check for a concurrent change here too, because a cluster with members of an earlier version ignores the
-        // condition.
-        self.freshness.forget_proof();
-        if is_changed().await? {
-            return Ok(None);
-        }
         let refused =
             match self.send(ApiRequest::post(&to.path(), body, RequestKind::write(Some(since)))?).await {
                 Err(error) if refusal_of(&error) == Some(RefusalCode::Declined) => error,
@@ -239,7 +233,7 @@ impl Api {
     ) -> Vec<(String, Result<T>)> {
         let path = &to.path();
         let read = |body: Bytes| {
-            read_known(&body).with_context(|| format!("{path} returned an unexpected response"))
+            read_known(&body).with_context(|| format!("{path} returned an unexpected response; the node may need an upgrade"))
         };
         self.ask_each(path).await.into_iter().map(|(url, body)| (url, body.and_then(read))).collect()
     }
@@ -419,7 +413,7 @@ impl Api {
         let status = response.status();
         let age = response.headers().get(STATE_AGE_HEADER).and_then(|age| age.to_str().ok()?.parse().ok());
         let bytes = response.bytes().await.map_err(|error| anyhow!(root_cause(&error)))?;
-        let answer = self.reclassify(url, body.as_deref(), confirmation::read_answer(status, bytes)).await;
+        let answer = self.reclassify(url, confirmation::read_answer(status, bytes)).await;
         match answer {
             NodeResponse::Unavailable(_, None) => self.silent.note(url, true),
             NodeResponse::Value(_) | NodeResponse::Refused(..) if *kind != RequestKind::OfEachNode => {

@@ -64,36 +64,31 @@ async fn requests_fail_over_from_an_unresponsive_node_which_is_then_tried_last()
 
 #[tokio::test]
 async fn a_request_unknown_to_an_older_node_goes_to_the_next_node_or_is_unavailable() {
-    let refusal =
-        serde_json::json!({ "code": "NOT_FOUND", "message": "there is no such path", "what_to_do": "look" });
-    let old = serve(Router::new().fallback(async move || (StatusCode::NOT_FOUND, Json(refusal)))).await;
     let (new, _asked) = node().await;
     let refusal = serde_json::json!({ "code": "NOT_FOUND", "unknown_route": true, "message": "reworded", "what_to_do": "" });
-    let later = serve(Router::new().fallback(async move || (StatusCode::NOT_FOUND, Json(refusal)))).await;
-    assert_eq!(api(&[old.clone(), later, new]).post::<_, u32>("/v1/new", &()).await.unwrap(), 7);
+    let old = serve(Router::new().fallback(async move || (StatusCode::NOT_FOUND, Json(refusal)))).await;
+    assert_eq!(api(&[old.clone(), new]).post::<_, u32>("/v1/new", &()).await.unwrap(), 7);
     let error = api(&[old]).get::<u32>("/v1/new").await.unwrap_err();
     assert!(
         crate::exit::explicit_code(&error) == Some(UNREACHABLE)
             && format!("{error:#}").contains("UNAVAILABLE"),
         "{error:#}"
     );
-    assert_eq!(crate::exit::reported_refusal(&error), Some(RefusalCode::Unavailable));
+    assert_eq!(refusal_of(&error), Some(RefusalCode::Unavailable));
 }
 
 #[tokio::test]
 async fn syntax_that_an_older_node_does_not_know_is_unavailable_instead_of_malformed() {
     use RefusalCode::{Malformed, Unavailable};
     let (new, _asked) = node().await;
-    let rule = projector::scenario::shipped().get("service-flood").unwrap().text();
-    for (level, text, message, code) in [
-        (Some(11), "", "body: unknown field `top_up`, expected `plan`", Unavailable),
-        (None, "", "body: unknown variant `pause`, expected `renew`", Unavailable),
-        (Some(11), rule.as_str(), "`text`: line 4: unknown signal", Unavailable),
-        (Some(11), "a typo", "`text`: line 1: expected `=`", Malformed),
-        (Some(11), "", "`reason` has 0 characters", Malformed),
-        (Some(projector::SNAPSHOT_VERSION), "", "body: unknown field `color`, expected `plan`", Malformed),
+    for (level, message, code) in [
+        (Some(15), "body: unknown field `top_up`, expected `plan`", Unavailable),
+        (None, "body: unknown variant `pause`, expected `renew`", Unavailable),
+        (Some(15), "`text`: line 1: expected `=`", Malformed),
+        (Some(15), "`reason` has 0 characters", Malformed),
+        (Some(projector::SNAPSHOT_VERSION), "body: unknown field `color`, expected `plan`", Malformed),
     ] {
-        let body = serde_json::json!({ "text": text });
+        let body = serde_json::json!({});
         let refusal =
             serde_json::json!({ "code": "MALFORMED", "message": message, "what_to_do": "correct it" });
         let status = axum::routing::get(async move || Json(serde_json::json!({ "level": level })));

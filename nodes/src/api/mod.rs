@@ -34,13 +34,13 @@ pub use authorizer::usage::usage_entries;
 pub use http::serve::{TlsFiles, serve_https};
 pub use log::live::UNBUFFERED;
 pub use monitoring::early_health::EarlyHealth;
-pub use monitoring::health_issues::troubles_in;
 
 use crate::bus::{BusHealth, UsedServer};
 use crate::clock_guard::ClockGuard;
 use crate::config::{ApiConfig, NodeConfig};
 use crate::history::PastChanges;
 use crate::ingress::IngressLevels;
+use crate::leader::levels::MemberLevels;
 use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
 use crate::leader::generation::Generations;
@@ -117,6 +117,7 @@ pub struct ApiDeps {
     pub webhooks: WebhookReadings,
     /// Signs checkpoints of the log.
     pub checkpoint_signer: Arc<CheckpointSigner>,
+    pub levels: Arc<MemberLevels>,
     /// The history on this node's disk, for proofs.
     pub history: Arc<NodeHistory>,
     pub past_changes: PastChanges,

@@ -1,7 +1,7 @@
 //! Gives each declared endpoint its handler, behind the checks that its declaration asks for.
 
 use super::admin::{cluster, heartbeat_interval, members, retention, takeover, trust};
-use super::auth::{access, audit, logins, managed_tokens};
+use super::auth::{access, audit, isolation, logins, managed_tokens};
 use super::authorizer::{feed, keys, presence, usage};
 use super::billing::{creation, details, devices, ledger, plans, quotas};
 use super::detection::{flags, report, scenarios};
@@ -10,7 +10,7 @@ use super::enforcement::{bans, breaker, cases, commands, flag_groups, held_steps
 use super::http::binding::{Binding, bind, with_body};
 use super::http::limits::bound;
 use super::http::refusal::Refused;
-use super::http::{clock_times, connections, freshness, own_writes, unread_body};
+use super::http::{clock_times, connections, freshness, level_gate, own_writes, unread_body};
 use super::licensing::{batches, codes, licenses, sales, subscriptions};
 use super::log::{evidence, live, past_events};
 use super::monitoring::{health, metrics, status};
@@ -39,7 +39,6 @@ pub(super) fn router(state: ApiState) -> Router {
         .layer(from_fn_with_state(state.clone(), access::identify))
         .merge(open)
         .fallback(|| async {
-            // Released clients match this message.
             let Refused(refusal) =
                 Refused::new(RefusalCode::NotFound, "there is no such path", "see /v1/openapi.json");
             Refused(Refusal { unknown_route: true, ..refusal })
@@ -59,6 +58,9 @@ fn guarded(state: &ApiState, Binding { route, handler }: Binding) -> Router<ApiS
         .route_layer(from_fn_with_state(route, write_request::read))
         .route_layer(from_fn_with_state((state.clone(), route), access::allow))
         .layer(DefaultBodyLimit::max(route.limits.body_bytes()));
+    if !isolation::is_for_recovery(&route) {
+        router = router.route_layer(from_fn_with_state(state.clone(), level_gate::hold));
+    }
     if route.limits == Limits::Streams {
         router = router.layer(from_fn_with_state(state.clone(), access::end_when_revoked));
     }

@@ -9,7 +9,6 @@
 //! place a terminal on another network. Lost or duplicated messages are harmless.
 
 use super::NETWORKS;
-use crate::leader::levels::MemberLevels;
 use crate::shared_projector::SharedProjector;
 use async_nats::Client;
 use bytes::Bytes;
@@ -19,7 +18,6 @@ use events::vocabulary::network::NetworkFacts;
 use futures::StreamExt;
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
-use projector::features;
 use serde::{Deserialize, Serialize};
 use sha2::Sha384;
 use std::collections::BTreeMap;
@@ -42,10 +40,8 @@ pub struct Login {
     pub facts: NetworkFacts,
 }
 
-/// The MAC covers one of these labels. Members before feature level 14 read only messages without facts.
-const WITH_FACTS: &[u8] = b"fact";
-const WITHOUT_FACTS: &[u8] = b"told";
-const ENTRY_BYTES: usize = DeviceId::BYTES + size_of::<Network>();
+/// The label that the MAC of a message covers.
+const LABEL: &[u8] = b"fact";
 const ENTRIES_MAX: usize = 64;
 const TAG_BYTES: usize = 16;
 const GATHERS_FOR: Duration = Duration::from_millis(10);
@@ -67,33 +63,17 @@ impl NetworkKey {
         std::array::from_fn(|at| tag[at])
     }
 
-    pub fn seal(&self, logins: &[Login], with_facts: bool) -> Vec<u8> {
-        let pair = |login: &Login| [&login.device.as_bytes()[..], &login.network].concat();
-        let (label, mut message) = match with_facts {
-            true => (WITH_FACTS, postcard::to_vec(logins).unwrap_or_default()),
-            false => (WITHOUT_FACTS, logins.iter().flat_map(pair).collect()),
-        };
-        let tag = self.tag(label, &message);
+    pub fn seal(&self, logins: &[Login]) -> Vec<u8> {
+        let mut message = postcard::to_vec(logins).unwrap_or_default();
+        let tag = self.tag(LABEL, &message);
         message.extend_from_slice(&tag[..TAG_BYTES]);
         message
     }
 
     pub fn open(&self, message: &[u8]) -> Option<Vec<Login>> {
         let (body, tag) = message.split_at_checked(message.len().checked_sub(TAG_BYTES)?)?;
-        let has_label = |label| bool::from(self.tag(label, body)[..TAG_BYTES].ct_eq(tag));
-        if has_label(WITH_FACTS) {
-            return postcard::from_bytes(body).ok();
-        }
-        let (entries, []) = body.as_chunks::<ENTRY_BYTES>() else { return None };
-        let login = |entry: &[u8; ENTRY_BYTES]| {
-            let (device, network) = entry.split_first_chunk::<{ DeviceId::BYTES }>()?;
-            Some(Login {
-                device: DeviceId::from_bytes(*device),
-                network: network.try_into().ok()?,
-                facts: NetworkFacts::default(),
-            })
-        };
-        has_label(WITHOUT_FACTS).then(|| entries.iter().filter_map(login).collect())
+        let is_authentic = bool::from(self.tag(LABEL, body)[..TAG_BYTES].ct_eq(tag));
+        is_authentic.then(|| postcard::from_bytes(body).ok())?
     }
 
     fn tag(&self, what: &[u8], text: &[u8]) -> [u8; 48] {
@@ -112,20 +92,12 @@ pub struct Networks {
     /// The login before the last one, of devices for which the log has no network yet. The last one may be a copy's.
     earlier: Arc<Mutex<BTreeMap<Slot, Network>>>,
     projector: SharedProjector,
-    /// `None` if all members run this version.
-    levels: Option<Arc<MemberLevels>>,
 }
 
 impl Networks {
     #[must_use]
-    pub fn new(projector: SharedProjector, levels: Arc<MemberLevels>) -> Self {
-        Networks { known: Arc::default(), earlier: Arc::default(), projector, levels: Some(levels) }
-    }
-
-    /// As [`Networks::new`], for tests where all members have this version.
-    #[must_use]
-    pub fn of_one_version(projector: SharedProjector) -> Self {
-        Networks { known: Arc::default(), earlier: Arc::default(), projector, levels: None }
+    pub fn new(projector: SharedProjector) -> Self {
+        Networks { known: Arc::default(), earlier: Arc::default(), projector }
     }
 
     /// Records the networks from which these devices now connect.
@@ -148,8 +120,7 @@ impl Networks {
 
     fn is_unlogged(&self, slot: Slot) -> bool {
         self.projector.read(|state| {
-            state.has_level(features::HOME_NETWORKS)
-                && state.device(slot).is_some_and(|device| *device.address() == Network::default())
+            state.device(slot).is_some_and(|device| *device.address() == Network::default())
         })
     }
 
@@ -160,15 +131,11 @@ impl Networks {
         earlier.filter(|_| self.is_unlogged(slot))
     }
 
-    /// The network from which the device last connected. Returns `None` while any member does not support the event
-    /// that records it.
+    /// The network from which the device last connected.
     #[must_use]
     pub fn of(&self, slot: Slot) -> Option<(Network, NetworkFacts)> {
         let (network, facts) = self.known.lock().get(slot.index()).copied()?;
-        // Members at feature level 9 do not support `ConnectionSeen`.
-        let all_know = |levels: &Arc<MemberLevels>| self.projector.read(|fold| levels.all_know(fold, 10));
-        (network != Network::default() && self.levels.as_ref().is_none_or(all_know))
-            .then_some((network, facts))
+        (network != Network::default()).then_some((network, facts))
     }
 }
 
@@ -189,11 +156,11 @@ impl RecentLogins {
         }
     }
 
-    fn take(&self, key: &NetworkKey, with_facts: bool) -> Option<Bytes> {
+    fn take(&self, key: &NetworkKey) -> Option<Bytes> {
         let mut waiting = self.waiting.lock();
         let some = waiting.len().min(ENTRIES_MAX);
         let entries: Vec<_> = waiting.drain(..some).collect();
-        (!entries.is_empty()).then(|| key.seal(&entries, with_facts).into())
+        (!entries.is_empty()).then(|| key.seal(&entries).into())
     }
 }
 
@@ -213,8 +180,7 @@ pub(super) async fn exchange(
                 // immediately, since the terminal resumes within milliseconds.
                 sleep_until(last_sent + GATHERS_FOR).await;
                 last_sent = Instant::now();
-                let with_facts = networks.projector.read(|state| state.has_level(features::BUSINESS_RULES));
-                while let Some(message) = recent_logins.take(key, with_facts) {
+                while let Some(message) = recent_logins.take(key) {
                     let _lost = client.publish(NETWORKS, message).await;
                 }
             }
@@ -257,7 +223,7 @@ mod tests {
             let told = [7, 8]
                 .map(|byte| Login { device: DeviceId::from_bytes([byte; 16]), network: [byte; 8], facts })
                 .to_vec();
-            let sealed = key(1).seal(&told, asn.is_some());
+            let sealed = key(1).seal(&told);
             assert_eq!(key(1).open(&sealed), Some(told));
             assert_eq!(key(2).open(&sealed), None);
             for cut in 0..sealed.len() {

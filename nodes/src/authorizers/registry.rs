@@ -3,7 +3,7 @@
 use super::request_history::RequestHistory;
 use bytes::Bytes;
 use events::time::Timestamp;
-use nodes_api::authorizer_status::{AuthorizerStatus, AuthorizerView, RequestMinute, plain_name};
+use nodes_api::authorizer_status::{AuthorizerStatus, AuthorizerView, RequestMinute, };
 use platform::clock::{Clock, SystemClock};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
@@ -14,8 +14,6 @@ use std::sync::Arc;
 pub(super) const AUTHORIZERS_MAX: usize = 256;
 const SILENT_AFTER_MILLIS: u64 = 15_000;
 const REMOVED_AFTER_MILLIS: u64 = 24 * events::time::HOUR_MILLIS;
-/// An authorizer that sends only usage reports does not announce its shutdown, so it is removed sooner.
-const REMOVED_AFTER_WINDOWS: u64 = 20;
 
 pub struct AuthorizerRegistry {
     clock: Arc<dyn Clock>,
@@ -39,19 +37,15 @@ struct Row {
     instance: String,
     /// The time since the report arrived.
     age_millis: u64,
-    /// How long the process had been running by then. This is an estimate for usage reports.
+    /// How long the process had been running by then.
     uptime_millis: u64,
     report: Report,
 }
 
 #[derive(Serialize, Deserialize)]
-enum Report {
-    /// `sequence` increases with each report, whichever node receives it.
-    Usage {
-        sequence: u64,
-        window_millis: u64,
-    },
-    Status(Box<AuthorizerStatus>),
+struct Report {
+    #[serde(rename = "Status")]
+    status: AuthorizerStatus,
 }
 
 impl AuthorizerRegistry {
@@ -66,24 +60,7 @@ impl AuthorizerRegistry {
             instance: status.instance.clone(),
             age_millis: 0,
             uptime_millis: status.uptime_ms,
-            report: Report::Status(Box::new(status)),
-        });
-    }
-
-    /// Records the arrival of a usage report. This has no effect if the process also sends its status.
-    pub fn record_usage(&self, credential: &str, instance: &str, window_seconds: u32) {
-        let (instance, window_millis) = (plain_name(instance), u64::from(window_seconds) * 1_000);
-        let mut table = self.table();
-        let previous = table.rows.iter().find(|row| row.is_of(credential, &instance));
-        let next = previous.map_or(0, |row| row.precedence().1.saturating_add(1));
-        let uptime_millis = previous.map_or(window_millis, Row::millis_since_start);
-        let report = Report::Usage { sequence: next.max(self.clock.now().as_millis()), window_millis };
-        table.insert(Row {
-            credential: credential.to_owned(),
-            instance,
-            age_millis: 0,
-            uptime_millis,
-            report,
+            report: Report { status },
         });
     }
 
@@ -93,7 +70,7 @@ impl AuthorizerRegistry {
         let mut table = self.table();
         table.prune();
         // The row of a stopped process is kept, so that a peer cannot bring back an earlier report.
-        let running = table.rows.iter().filter(|row| row.status().is_none_or(|status| !status.stopping));
+        let running = table.rows.iter().filter(|row| !row.status().stopping);
         let mut views: Vec<_> = running.map(Row::view).collect();
         views.sort_by_cached_key(|view| {
             (view.credential.clone(), view.host.clone(), view.listen.clone(), view.instance.clone())
@@ -116,11 +93,11 @@ impl AuthorizerRegistry {
         serde_json::to_vec(&table.rows).ok().filter(|_| !table.rows.is_empty()).map(Bytes::from)
     }
 
-    /// Adopts the newer rows of a peer's table.
+    /// Adopts the newer rows of a peer's table, and skips those without a status.
     pub fn merge(&self, exported: &[u8]) -> serde_json::Result<()> {
-        let rows: Vec<Row> = serde_json::from_slice(exported)?;
+        let rows: Vec<serde_json::Value> = serde_json::from_slice(exported)?;
         let mut table = self.table();
-        rows.into_iter().for_each(|row| table.insert(row));
+        rows.into_iter().flat_map(serde_json::from_value).for_each(|row| table.insert(row));
         Ok(())
     }
 
@@ -155,9 +132,9 @@ impl Table {
             return;
         }
         // A peer may send a row again that this node has counted and pruned.
-        if let Some(status) = new.status().filter(|_| !self.rows.iter().any(|row| row.replaces(&new))) {
+        if !self.rows.iter().any(|row| row.replaces(&new)) {
             let reported_at = Timestamp::from_millis(self.now.as_millis().saturating_sub(new.age_millis));
-            self.requests.record(reported_at, previous.and_then(Row::status), status);
+            self.requests.record(reported_at, previous.map(Row::status), new.status());
         }
         match known {
             Some(at) => self.rows[at] = new,
@@ -179,7 +156,7 @@ impl Table {
     }
 
     fn prune(&mut self) {
-        let is_obsolete = |row: &Row| row.is_expired() || self.rows.iter().any(|other| other.replaces(row));
+        let is_obsolete = |row: &Row| row.age_millis > REMOVED_AFTER_MILLIS || self.rows.iter().any(|other| other.replaces(row));
         let mut obsolete = self.rows.iter().map(is_obsolete).collect::<Vec<_>>().into_iter();
         self.rows.retain(|_| obsolete.next() == Some(false));
     }
@@ -190,37 +167,21 @@ impl Row {
         self.instance == instance && self.credential == credential
     }
 
-    fn status(&self) -> Option<&AuthorizerStatus> {
-        match &self.report {
-            Report::Usage { .. } => None,
-            Report::Status(status) => Some(status),
-        }
+    fn status(&self) -> &AuthorizerStatus {
+        &self.report.status
     }
 
-    /// Orders the reports of one process: by kind, and then from oldest to newest.
-    fn precedence(&self) -> (u8, u64) {
-        match &self.report {
-            Report::Usage { sequence, .. } => (0, *sequence),
-            Report::Status(status) => (if status.stopping { 2 } else { 1 }, status.uptime_ms),
-        }
+    /// Orders the reports of one process from oldest to newest.
+    fn precedence(&self) -> (bool, u64) {
+        (self.status().stopping, self.uptime_millis)
+    }
+
+    fn is_silent(&self) -> bool {
+        self.age_millis > SILENT_AFTER_MILLIS
     }
 
     fn millis_since_start(&self) -> u64 {
         self.age_millis.saturating_add(self.uptime_millis)
-    }
-
-    fn is_silent(&self) -> bool {
-        match self.report {
-            Report::Usage { window_millis, .. } => self.age_millis > 2 * window_millis + SILENT_AFTER_MILLIS,
-            Report::Status(_) => self.age_millis > SILENT_AFTER_MILLIS,
-        }
-    }
-
-    fn is_expired(&self) -> bool {
-        match self.report {
-            Report::Usage { window_millis, .. } => self.age_millis > REMOVED_AFTER_WINDOWS * window_millis,
-            Report::Status(_) => self.age_millis > REMOVED_AFTER_MILLIS,
-        }
     }
 
     /// Whether this row is the same authorizer as `old`, after a restart or a change of its credential. Processes that
@@ -230,18 +191,12 @@ impl Row {
             return false;
         }
         let started_later = self.millis_since_start() <= old.age_millis;
-        let may_be_restart = started_later && self.credential == old.credential;
-        match (self.status(), &old.report) {
-            (_, Report::Usage { window_millis, .. }) => may_be_restart && old.age_millis > *window_millis,
-            // The API never shows an installation ID, so another credential cannot use it to hide a row.
-            (Some(new), Report::Status(status)) if new.installation == status.installation => {
-                started_later || old.is_silent() || self.instance == old.instance
-            }
-            (Some(new), Report::Status(status)) => {
-                may_be_restart && (&new.host, new.listen) == (&status.host, status.listen)
-            }
-            (None, Report::Status(_)) => false,
+        let (new, before) = (self.status(), old.status());
+        // The API never shows an installation ID, so another credential cannot use it to hide a row.
+        if new.installation == before.installation {
+            return started_later || old.is_silent() || self.instance == old.instance;
         }
+        started_later && self.credential == old.credential && (&new.host, new.listen) == (&before.host, before.listen)
     }
 
     fn view(&self) -> AuthorizerView {
@@ -251,15 +206,15 @@ impl Row {
             instance: self.instance.clone(),
             last_contact_seconds: self.age_millis / 1_000,
             silent: self.is_silent(),
-            host: status.map(|status| status.host.clone()),
-            listen: status.map(|status| status.listen.to_string()),
-            version: status.map(|status| status.version.clone()),
-            mode: status.map(|status| status.mode.clone()),
-            uptime_seconds: status.map(|status| status.uptime_ms / 1_000),
-            requests: status.map(|status| status.requests.clone()),
-            key_set: status.and_then(|status| status.key_set),
-            ticket_key: status.and_then(|status| status.ticket_key),
-            stream_keys: status.and_then(|status| status.stream_keys),
+            host: Some(status.host.clone()),
+            listen: Some(status.listen.to_string()),
+            version: Some(status.version.clone()),
+            mode: Some(status.mode.clone()),
+            uptime_seconds: Some(status.uptime_ms / 1_000),
+            requests: Some(status.requests.clone()),
+            key_set: status.key_set,
+            ticket_key: status.ticket_key,
+            stream_keys: status.stream_keys,
         }
     }
 }

@@ -2,6 +2,7 @@ use super::registry::AUTHORIZERS_MAX;
 use super::*;
 use nodes_api::authorizer_status::*;
 use platform::fake_clock::FakeClock;
+use serde_json::{Value, json};
 use std::sync::Arc;
 
 fn registry() -> (Arc<FakeClock>, AuthorizerRegistry) {
@@ -69,24 +70,17 @@ fn late_reports_do_not_bring_back_a_stopped_authorizer() {
     let earlier = registry.export().unwrap();
     registry.record_status("edge", AuthorizerStatus { stopping: true, ..status("a", "disk", "host", 0) });
     registry.merge(&earlier).unwrap();
-    registry.record_usage("edge", "a", 30);
     assert_eq!(registry.list(), []);
 }
 
 #[test]
-fn authorizers_that_send_only_usage_reports_are_listed_once_across_a_restart() {
-    let (clock, registry) = registry();
-    for instance in ["a", "b", "a", "b", "a"] {
-        clock.advance(15_000);
-        registry.record_usage("edge", instance, 30);
-    }
-    assert_eq!(instances(&registry), ["a", "b"]);
-    clock.advance(16_000);
-    registry.record_usage("edge", "c", 30);
-    assert_eq!(instances(&registry), ["a", "c"]);
-    assert!(registry.list().iter().all(|view| !view.silent && view.requests.is_none()));
-    clock.advance(601_000);
-    assert_eq!(registry.list(), []);
+fn tables_are_exchanged_in_the_format_of_the_last_release() {
+    let row = |instance: &str, report| json!({ "credential": "edge", "instance": instance, "age_millis": 0, "uptime_millis": 5, "report": report });
+    let with_status = row("a", json!({ "Status": status("a", "disk", "host", 5) }));
+    let without = row("b", json!({ "Usage": { "sequence": 1, "window_millis": 30_000 } }));
+    let (_, registry) = registry();
+    registry.merge(json!([without, with_status]).to_string().as_bytes()).unwrap();
+    assert_eq!(serde_json::from_slice::<Value>(&registry.export().unwrap()).unwrap(), json!([with_status]));
 }
 
 #[test]
@@ -94,7 +88,9 @@ fn a_credential_with_too_many_instances_displaces_only_its_own() {
     let (clock, registry) = registry();
     registry.record_status("edge", status("a", "disk", "host", 0));
     clock.advance(1_000);
-    (0..2 * AUTHORIZERS_MAX).for_each(|number| registry.record_usage("noisy", &number.to_string(), 30));
+    for name in (0..2 * AUTHORIZERS_MAX).map(|number| number.to_string()) {
+        registry.record_status("noisy", status(&name, &name, &name, 0));
+    }
     assert_eq!((registry.list().len(), instances(&registry)[0].as_str()), (AUTHORIZERS_MAX, "a"));
 }
 

@@ -43,7 +43,6 @@ use platform::entropy::{Entropy, EntropyRng};
 use platform::shared_keyring::SharedKeyring;
 use platform::span_limiter::SpanLimiter;
 use parking_lot::Mutex;
-use projector::features;
 use projector::view::CodeState;
 use projector::view::EpochTrust;
 use std::collections::{BTreeMap, BTreeSet};
@@ -242,24 +241,13 @@ impl IngressContext {
         }
     }
 
-    /// Counts a rejected code. From feature level 11 on, the log distinguishes existing codes from guesses, and the
-    /// summary contains only guesses. At earlier levels, an existing code is recorded in addition, once adopted
-    /// detection rules show that all members support that event.
+    /// Counts a rejected code. The log distinguishes existing codes from guesses, and the summary contains only guesses.
     pub fn charge_code(&self, code: CodeDigest, device: DeviceId, source: SourceId) {
-        let (exists, is_apart, is_besides) = self.projector.read(|fold| {
-            (
-                fold.code(&code) != CodeState::Unknown,
-                fold.has_level(features::REFUSED_CODES),
-                fold.scenarios().is_some(),
-            )
-        });
-        if exists && (is_apart || is_besides) {
-            self.reused.lock().note(RefusedCode { code, device, source: source.clone(), count: 1 });
+        if self.projector.read(|projector| projector.code(&code)) == CodeState::Unknown {
+            return self.charge(source, RejectionReason::CodeRefused, Some(device));
         }
-        match exists && is_apart {
-            true => self.counters.refuse(RejectionReason::CodeRefused),
-            false => self.charge(source, RejectionReason::CodeRefused, Some(device)),
-        }
+        self.reused.lock().note(RefusedCode { code, device, source, count: 1 });
+        self.counters.refuse(RejectionReason::CodeRefused);
     }
 
     /// Closes the current window of rejection counts.
@@ -326,13 +314,9 @@ impl IngressContext {
     /// Proposes the terminal's network before its request, if the network or the facts about it have changed.
     pub fn tell_connection(&self, slot: Slot, device: DeviceId, received: &InboundMessage) {
         let Some((network, facts)) = self.login_network(slot, received) else { return };
-        let (has_moved, has_facts, logged) = self.projector.read(|state| {
-            let has_moved = state.device(slot).is_some_and(|device| *device.address() != network);
-            (
-                has_moved,
-                !facts.is_unknown() && state.has_level(features::BUSINESS_RULES),
-                state.network_facts(slot),
-            )
+        let has_facts = !facts.is_unknown();
+        let (has_moved, logged) = self.projector.read(|state| {
+            (state.device(slot).is_some_and(|device| *device.address() != network), state.network_facts(slot))
         });
         if !has_moved && (!has_facts || facts.or(logged) == logged) {
             return;

@@ -13,7 +13,6 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{BundleVersionSeen, Event, LotFileSeen};
 use projector::outcome::{Grant, LicenseGrant};
 use projector::view::EpochTrust;
-use projector::{Projector, features};
 
 /// The part of a cached reply that can become outdated.
 #[derive(Clone)]
@@ -86,16 +85,15 @@ fn license_token(
 
 /// The events that precede a request which announces another bundle version or place of its lot file than `known`.
 pub(super) fn pins_seen(
-    projector: &Projector,
     (device, boot): (DeviceId, BootId),
     offered: SuiteSet,
     known: EpochTrust,
 ) -> Vec<Event> {
     let bundle_version = offered.pins().bundle_version;
-    let bundle = (bundle_version != known.bundle_version && projector.has_level(features::KEY_ROTATION))
+    let bundle = (bundle_version != known.bundle_version)
         .then(|| BundleVersionSeen { device, boot, bundle_version }.into());
     let is_kept = offered.extensions() & KEEPS_LOT_FILE != 0;
-    let lot_file = (is_kept != known.keeps_lot_file && projector.has_level(features::OBSERVED_UPDATES))
+    let lot_file = (is_kept != known.keeps_lot_file)
         .then(|| LotFileSeen { device, boot, is_kept }.into());
     bundle.into_iter().chain(lot_file).collect()
 }

@@ -17,7 +17,7 @@ use events::vocabulary::hardware_key::KeyFailure;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{Event, HardwareKeyProven, HardwareKeyRefused};
 use nodes_api::health_issues::HARDWARE_KEYS_REFUSED;
-use projector::{Projector, features};
+use projector::{Projector, };
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,7 +136,7 @@ pub(super) fn logged_about(
     const SIGNED: u8 = (SIGNED_IN_HARDWARE as u8) << 4;
     let abilities = offered.logged_abilities() & !SIGNED;
     let proven: Option<HardwareKey> = received.signed.as_ref().and_then(|signed| signed.proven);
-    match proven.filter(|_| fold.has_level(features::HARDWARE_KEYS)).zip(fold.device(slot)) {
+    match proven.zip(fold.device(slot)) {
         Some((key, device)) => {
             let is_new = device.known_key() != Some(key);
             (abilities | SIGNED, is_new.then(|| HardwareKeyProven { device: device.id(), boot, key }.into()))

@@ -19,7 +19,6 @@ use events::vocabulary::StorageFailed;
 use events::vocabulary::challenge::extensions::{REPORTS_STORAGE_FAILURE, REQUESTS_BUNDLE, REQUESTS_TIME};
 use events::vocabulary::rejection::RejectionReason;
 use nodes_api::health_issues::TERMINALS_PIN_NEWER_KEYS;
-use projector::features;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,8 +87,7 @@ impl Hellos {
         } else {
             ticket
         };
-        let announces = is_support_requested(&header)
-            && self.context.projector.read(|fold| fold.has_level(features::AGENT_EXTENSIONS));
+        let announces = is_support_requested(&header);
         Some(Outgoing::to(received.inbox, if announces { announce_support(&answer).into() } else { answer }))
     }
 

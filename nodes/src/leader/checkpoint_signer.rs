@@ -5,7 +5,6 @@
 //! not matter which one signs, and a deposed leader does no harm. Every node compares the root with its own
 //! (`applied_tree`).
 
-use super::levels::MemberLevels;
 use crate::applied_tree::Head;
 use crate::proposer::{ProposeError, Proposer};
 use crate::shared_projector::SharedProjector;
@@ -15,7 +14,6 @@ use events::vocabulary::CheckpointSigned;
 use platform::shared_keyring::SharedKeyring;
 use projector::view::CheckpointView;
 use projector::{Decline, Outcome, Projector};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -60,7 +58,6 @@ pub struct CheckpointSigner {
     pub keyring: SharedKeyring,
     pub projector: SharedProjector,
     pub proposer: Proposer,
-    pub levels: Arc<MemberLevels>,
     /// Whether this node keeps up with the others, which can compare only recent checkpoints.
     pub serving: watch::Receiver<bool>,
 }
@@ -112,11 +109,7 @@ impl CheckpointSigner {
         if set.number() < active {
             return Err(SignCheckpointError::KeyMissing(active));
         }
-        // Members at feature level 9 do not support an origin that includes the generation.
-        let signature = match self.projector.read(|fold| self.levels.all_know(fold, 10)) {
-            true => checkpoint.signature(&set.checkpoint),
-            false => checkpoint.signature_for_older_members(&set.checkpoint),
-        };
+        let signature = checkpoint.signature(&set.checkpoint);
         Ok(CheckpointSigned { generation, size, root, signature })
     }
 

@@ -8,6 +8,7 @@
 use super::automation::AutomationSwitch;
 use super::checkpoint_signer::CheckpointSigner;
 use super::founding::founding_events;
+use super::levels::{MemberLevels, is_served};
 use super::rewrap::{self, Rewrapper};
 use crate::clock_guard::ClockGuard;
 use crate::proposer::Proposer;
@@ -47,6 +48,7 @@ pub struct Duties {
     /// Whether a new cluster begins with the shipped policies.
     pub adopt_shipped: bool,
     pub checkpoint_signer: Arc<CheckpointSigner>,
+    pub levels: Arc<MemberLevels>,
     pub rewrapper: Rewrapper,
     /// The checkpoint interval. `None` disables periodic checkpoints.
     pub checkpoint_every: Option<Duration>,
@@ -69,7 +71,12 @@ impl Duties {
 
     async fn lead(&self) {
         let mut effects = self.projector.effects();
-        self.name_the_cluster().await;
+        let mut look = ticks::every(LOOK_EVERY);
+        while !self.projector.read(is_served) {
+            look.tick().await;
+            self.name_the_cluster().await;
+            self.found().await;
+        }
         self.order(self.projector.read(all_wanted)).await;
         let mut checkpoint_due = self.checkpoint_due();
         let (mut rewrap_from, mut rewrap_at) = (Slot(0), Instant::now());
@@ -77,7 +84,6 @@ impl Duties {
         // Polled, since a task that waits for the applied index is woken for each entry.
         let (mut applied, mut quiet_since) = (self.applied(), Instant::now());
         let mut founded = false;
-        let mut look = ticks::every(LOOK_EVERY);
         loop {
             tokio::select! {
                 () = until(Some(rewrap_at)) => {
@@ -130,11 +136,10 @@ impl Duties {
     /// Raises the feature level, and adopts the shipped rules in a new cluster. Returns true once there is nothing left
     /// to do.
     async fn found(&self) -> bool {
-        let levels = &self.checkpoint_signer.levels;
         // The second batch has the events that need the new level.
         for _ in 0..2 {
             let events = self.projector.read(|fold| {
-                founding_events(fold, levels, &self.rewrapper.keyring.current(), self.adopt_shipped)
+                founding_events(fold, &self.levels, &self.rewrapper.keyring.current(), self.adopt_shipped)
             });
             if !events.is_empty() {
                 self.propose(events).await;
@@ -165,9 +170,8 @@ impl Duties {
         let [key_sets, ticket_keys] = [KeyList::Cluster, KeyList::Ticket].map(|list| keyring.progress(list));
         let is_ahead = self.projector.read(|projector| {
             let logged = projector.key_rotation();
-            projector.has_level(projector::features::KEY_ROTATION)
-                && (logged.key_sets.merged(key_sets) != logged.key_sets
-                    || logged.ticket_keys.merged(ticket_keys) != logged.ticket_keys)
+            logged.key_sets.merged(key_sets) != logged.key_sets
+                || logged.ticket_keys.merged(ticket_keys) != logged.ticket_keys
         });
         if is_ahead {
             self.propose(vec![KeyringChanged { key_sets, ticket_keys }.into()]).await;
@@ -176,7 +180,6 @@ impl Duties {
 
     async fn tick(&self) {
         // Retries requested commands whose proposal was lost.
-        self.name_the_cluster().await;
         let wanted = self.projector.read(all_wanted);
         if wanted.is_empty() || !self.automation.is_running() {
             self.propose(vec![Tick {}.into()]).await;

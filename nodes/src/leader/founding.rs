@@ -15,7 +15,7 @@ pub fn founding_events(
     keyring: &Keyring,
     adopt_shipped: bool,
 ) -> Vec<Event> {
-    if fold.cluster().is_none() || levels.below(SNAPSHOT_VERSION).is_some() {
+    if fold.cluster().is_none() || levels.blocking(fold).is_some() {
         return Vec::new();
     }
     let mut events = Vec::new();

@@ -2,6 +2,7 @@
 //! group, so that its region's messages go to other nodes.
 
 use super::lag::Lag;
+use super::levels::is_served;
 use crate::clock_guard::{ClockGuard, ClockVerdict};
 use crate::fence::Fence;
 use crate::peers::watch::PeerReports;
@@ -86,6 +87,7 @@ impl ServingMonitor {
 
     fn judge(&self, metrics: &RaftMetrics<TypeConfig>, lag: &mut Lag) -> bool {
         if self.fence.closed().is_some()
+            || !self.projector.read(is_served)
             || metrics.running_state.is_err()
             || !self.disk_space.borrow().is_enough()
         {

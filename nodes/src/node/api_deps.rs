@@ -26,6 +26,7 @@ impl Core {
             held: self.held().clone(),
             gaps: self.gaps().clone(),
             checkpoint_signer: self.checkpoint_signer().clone(),
+            levels: self.levels().clone(),
             history: self.history().clone(),
             past_changes: self.past_changes().clone(),
             transport: self.transport(),

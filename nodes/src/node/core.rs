@@ -17,6 +17,7 @@ use crate::leader::checkpoint_signer::CheckpointSigner;
 use crate::leader::duties::Duties;
 use crate::leader::generation::Generations;
 use crate::leader::home::{LeaderHome, LeadershipHold};
+use crate::leader::levels::MemberLevels;
 use crate::leader::membership::MembershipKeeper;
 use crate::leader::report_monitor::ReportMonitor;
 use crate::leader::rewrap::Rewrapper;
@@ -79,6 +80,7 @@ pub struct Core {
     disk_guard: Arc<DiskGuard>,
     automation: AutomationSwitch,
     checkpoint_signer: Arc<CheckpointSigner>,
+    levels: Arc<MemberLevels>,
     keyring: SharedKeyring,
     entropy: Arc<dyn Entropy>,
     /// Separate from the reader that serves peers, since each reader caches its position in the files.
@@ -121,7 +123,7 @@ impl Core {
             clock_guard: self.clock_guard.clone(),
             automation: self.automation.clone(),
             reports: self.reports(),
-            levels: self.checkpoint_signer.levels.clone(),
+            levels: self.levels.clone(),
             roster: self.roster.clone(),
             cluster: self.config.cluster,
             keyring: self.checkpoint_signer.keyring.clone(),
@@ -198,6 +200,7 @@ impl Core {
             heartbeat_millis: self.config.limits.heartbeat_ms,
             adopt_shipped: self.config.limits.adopt_shipped,
             checkpoint_signer: self.checkpoint_signer.clone(),
+            levels: self.levels.clone(),
             rewrapper: Rewrapper {
                 keyring: self.keyring.clone(),
                 entropy: self.entropy.clone(),

@@ -291,7 +291,7 @@ fn serve_terminals(
     core: &Core,
     network_databases: &Arc<NetworkDatabases>,
 ) -> (Networks, Option<AuthCallout>, Ingress) {
-    let networks = Networks::new(core.projector().clone(), core.checkpoint_signer().levels.clone());
+    let networks = Networks::new(core.projector().clone());
     let gate = AuthCallout::start(
         &deps.supervisor,
         AuthCalloutDeps {

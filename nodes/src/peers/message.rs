@@ -57,24 +57,21 @@ pub enum PeerRequest {
     },
     /// The sender's webhook delivery cursors, by webhook name.
     WebhookCursors(BTreeMap<String, LogIndex>),
-    /// An operator pins leadership to this member for this duration, overriding the preferred region. Older versions do
-    /// not support this request.
+    /// An operator pins leadership to this member for this duration, overriding the preferred region.
     HoldLeadership {
         millis: u64,
     },
-    /// Asks whether this member has enough disk space to be the leader. Older versions do not support this request.
+    /// Asks whether this member has enough disk space to be the leader.
     DiskSpace,
-    /// The sender's disk position, and the position that it observed on this member's disk. Older versions do not
-    /// support this request.
+    /// The sender's disk position, and the position that it observed on this member's disk.
     Disks(DiskReport),
-    /// The sender's table of authorizers. Older versions do not support this request.
+    /// The sender's table of authorizers.
     Authorizers(Bytes),
-    /// The sender's history. The sender may belong to another cluster with the same ID. Older versions do not support this
-    /// request.
+    /// The sender's history. The sender may belong to another cluster with the same ID.
     Announce(Announcement),
-    /// Older versions do not support this request.
+    /// Asks about the beginning of this member's history.
     History(HistoryRequest),
-    /// Asks for the fingerprint of the last committed entries up to this index. Older versions do not support this request.
+    /// Asks for the fingerprint of the last committed entries up to this index.
     Fingerprint {
         through: LogIndex,
     },

@@ -31,7 +31,7 @@ pub fn settings(cluster: ClusterId, timers: &RaftTimers) -> Result<Arc<Config>, 
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
-        // A member that was restored, or runs a released version, may rejoin with a shorter log (`super::older_disk`).
+        // A member that was restored may rejoin with a shorter log (`super::older_disk`).
         allow_log_reversion: Some(true),
         ..Config::default()
     };

@@ -1,7 +1,6 @@
 //! What a node accepts into its list of authorizers.
 
 use crate::support::served::{served, token_of};
-use events::vocabulary::LevelRaised;
 use nodes_api::Status;
 use nodes_api::roles::AccessRole;
 use serde_json::{Map, Value, json};
@@ -9,7 +8,6 @@ use serde_json::{Map, Value, json};
 #[tokio::test(flavor = "multi_thread")]
 async fn only_short_plain_text_reaches_the_list_of_authorizers() {
     let served = served().await;
-    served.members.core(1).proposer().propose_events(&[LevelRaised { level: 12 }.into()]).await.unwrap();
     let post = async |route: &str, body: &Value| {
         let request = served.http.post(format!("{}/v1/authorizer/{route}", served.url)).json(body);
         let response = request.bearer_auth(token_of(AccessRole::Authorizer)).send().await.unwrap();
@@ -39,11 +37,11 @@ async fn only_short_plain_text_reaches_the_list_of_authorizers() {
         assert!(status == 422 && refusal.contains(named), "{field}: {status} {refusal}");
     }
     assert_eq!(post("status", &valid).await.0, 204);
-    // Version 0.2.0 accepts any text as the instance of a usage report.
+    // A usage report adds no row.
     for instance in ["one", "<b>\u{1b}"] {
         assert_eq!(post("usage", &json!({ "instance": instance, "window_seconds": 30 })).await.0, 200);
     }
     let listed = served.get::<Status>("/v1/status").await.authorizers;
     let listed: Vec<_> = listed.iter().map(|view| (view.instance.as_str(), view.mode.as_deref())).collect();
-    assert_eq!(listed, [("_b__", None), ("one", Some("shadow"))]);
+    assert_eq!(listed, [("one", Some("shadow"))]);
 }

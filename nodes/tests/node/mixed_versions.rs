@@ -4,35 +4,36 @@ use crate::automation::Strayed;
 use crate::checkpoints::{all_compared, sign};
 use crate::support::in_time;
 use crate::support::members::Members;
-use crate::support::served::served_by;
+use crate::support::served::{Served, TOKEN, served_by};
 use events::batch::{Batch, BatchId};
 use events::ids::NodeId;
 use events::limits::DIGEST_INDEX_INTERVAL;
-use events::vocabulary::{Tick, WriteConditioned, WriteSubject};
+use events::time::Timestamp;
+use events::vocabulary::{ClockJumpDoubted, Event, LevelRaised, RequestKeyed, Tick};
 use futures::future::BoxFuture;
 use nodes::applied_tree::Verdict;
+use nodes::leader::levels::OLDEST_SERVED;
+use nodes::proposer::ProposeError;
 use nodes::node::core::Core;
 use nodes::peers::watch::PeerReports;
 use nodes::peers::{PeerReply, PeerRequest, PeerService};
-use nodes_api::{Done, RefusalCode};
-use projector::StateDigest;
+use nodes_api::health_issues::UPGRADE_INCOMPLETE;
+use nodes_api::{Done, RefusalCode, Status};
+use projector::{Outcome, Outcomes, SNAPSHOT_VERSION, StateDigest};
 use serde_json::json;
 use std::sync::Arc;
 
-/// The level of the first release.
-const OLD: u16 = 9;
-
 /// Emulates an older member, which reports another feature level and so another digest of the same state.
-struct Older(Arc<dyn PeerService>);
+struct Older<const LEVEL: u16>(Arc<dyn PeerService>);
 
-impl PeerService for Older {
+impl<const LEVEL: u16> PeerService for Older<LEVEL> {
     fn answer(&self, from: NodeId, request: PeerRequest) -> BoxFuture<'_, PeerReply> {
         Box::pin(async move {
             let mut reply = self.0.answer(from, request).await;
             if let PeerReply::Status(status) = &mut reply {
-                status.level = OLD;
+                status.level = LEVEL;
                 for at in &mut status.digests {
-                    (at.level, at.digest) = (OLD, StateDigest([4; 32]));
+                    (at.level, at.digest) = (LEVEL, StateDigest([4; 32]));
                 }
             }
             reply
@@ -56,7 +57,7 @@ async fn heard(core: &Core, peer: NodeId, says: impl Fn(&nodes::peers::PeerStatu
 async fn mixed() -> (Members, NodeId, NodeId) {
     let members = Members::start(3).await;
     let (leader, older) = (members.leader().await, members.a_follower().await);
-    members.board.plug_in(older, Arc::new(Older(members.core(older).receiver())));
+    members.board.plug_in(older, Arc::new(Older::<OLDEST_SERVED>(members.core(older).receiver())));
     (members, leader, older)
 }
 
@@ -69,34 +70,85 @@ async fn go_on_to(members: &Members, index: u64) {
     members.all_applied(last).await;
 }
 
+/// Three members, each of which looks older to the others from the start, so that no leader raises the level.
+async fn all_older<const LEVEL: u16>() -> Served {
+    let members = Members::start_behind(3, |service| Arc::new(Older::<LEVEL>(service))).await;
+    let served = served_by(members, |_| {}).await;
+    heard(served.members.core(1), 2, |status| status.level == LEVEL).await;
+    has_state(&served.members, 1, |state| state.cluster().is_some()).await;
+    served
+}
+
+async fn has_state(members: &Members, node: NodeId, condition: impl Fn(&projector::Projector) -> bool) {
+    let projector = members.core(node).projector();
+    in_time("the state", projector.applied().wait_for(|_| projector.read(&condition))).await.unwrap();
+}
+
+async fn finish_upgrade(members: &Members) {
+    members.all().for_each(|(node, core)| members.board.plug_in(node, core.receiver()));
+    for (node, _) in members.all() {
+        has_state(members, node, |state| state.has_level(SNAPSHOT_VERSION)).await;
+    }
+}
+
+/// Sends a batch to the leader as a follower does, without the checks of the API.
+async fn forward(members: &Members, counter: u64, event: Event) -> Result<Outcomes, ProposeError> {
+    let mut batch = Batch::new(BatchId { node: 9, boot: 9, counter });
+    batch.push(&event).unwrap();
+    let leader = members.core(members.leader().await);
+    let outcomes = leader.proposer().propose_here(batch.encode().unwrap().into()).await?;
+    Ok(postcard::from_bytes(&outcomes).unwrap())
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_member_blocks_only_the_writes_that_it_cannot_read_and_never_the_emergency_stop() {
-    // Each looks older to the others from the start, so that no leader raises the level.
-    let served = served_by(Members::start_behind(3, |service| Arc::new(Older(service))).await, |_| {}).await;
+async fn beside_a_member_before_the_last_release_a_node_serves_only_its_status_until_all_are_upgraded() {
+    let served = all_older::<{ OLDEST_SERVED - 1 }>().await;
     let (members, core) = (&served.members, served.members.core(1));
-    heard(core, 2, |status| status.level == OLD).await;
     let signed = json!({ "by": "kim", "reason": "an upgrade is under way" });
-    let _: Done = served.done("/v1/breaker/trip", &signed).await;
+    let ((_, refusal), (read, _)) =
+        tokio::join!(served.refused("/v1/sources/eu.shop-7/ban", &signed), served.asked(TOKEN, "/v1/devices"));
+    assert_eq!((refusal.code, read.as_u16()), (RefusalCode::Unavailable, 503));
+    assert!(refusal.message.contains("node 2 runs an older version"), "{refusal:?}");
+    let status: Status = served.get("/v1/status").await;
+    assert!(status.troubles.iter().any(|issue| issue.code == UPGRADE_INCOMPLETE.code), "{:?}", status.troubles);
+    assert!(members.all().all(|(_, core)| !*core.serving().borrow()), "no node takes messages of terminals");
+    assert_eq!(core.projector().read(|state| (state.level_in_force(), state.bans().count())), (10, 0));
+
+    finish_upgrade(members).await;
+    let _: Done = served.done("/v1/sources/eu.shop-7/ban", &signed).await;
+    in_time("service", core.serving().wait_for(|serving| *serving)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_member_does_not_keep_the_upgraded_majority_of_an_old_log_from_serving() {
+    let served = all_older::<{ OLDEST_SERVED - 1 }>().await;
+    let members = &served.members;
+    members.board.cut_off(3);
+    [1, 2].into_iter().for_each(|node| members.board.plug_in(node, members.core(node).receiver()));
+    has_state(members, 1, |state| state.has_level(SNAPSHOT_VERSION)).await;
+    let _: Done = served.done("/v1/breaker/trip", &json!({ "by": "kim", "reason": "a test" })).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn beside_the_last_release_only_new_events_are_refused_and_afterwards_only_retired_ones() {
+    let served = all_older::<OLDEST_SERVED>().await;
+    let members = &served.members;
+    forward(members, 1, LevelRaised { level: OLDEST_SERVED }.into()).await.unwrap();
+    let signed = json!({ "by": "kim", "reason": "an upgrade is under way" });
+    let _: Done = served.done("/v1/sources/eu.shop-7/ban", &signed).await;
     let checkpoint = sign(members, 1).await;
     assert_eq!(all_compared(members, checkpoint.index).await, [Verdict::Equal; 3]);
 
-    let (_, refusal) = served.refused("/v1/sources/eu.shop-7/ban", &signed).await;
-    assert_eq!(refusal.code, RefusalCode::Unavailable);
-    assert!(refusal.message.contains("level 10: node 2"), "{refusal:?}");
-    assert_eq!(core.projector().read(|fold| fold.bans().count()), 0);
+    let new = || Event::from(ClockJumpDoubted { since: Timestamp::ZERO, by_millis: 0 });
+    let retired = |key| Event::from(RequestKeyed { key: [key; 16], content: [0; 16] });
+    let refused = forward(members, 2, new()).await.unwrap_err();
+    assert!(refused.to_string().contains("requires feature level 16"), "{refused}");
+    assert_eq!(forward(members, 3, retired(1)).await.unwrap().events, [Outcome::Accepted]);
 
-    // Bypass the API, like a node component that forgot to check the feature level.
-    let mut batch = Batch::new(BatchId { node: 9, boot: 9, counter: 1 });
-    batch.push(&WriteConditioned { subject: WriteSubject::Policies, unchanged_since: 0 }.into()).unwrap();
-    let leader = members.core(members.leader().await);
-    let refused = leader.proposer().propose_here(batch.encode().unwrap().into()).await.unwrap_err();
-    assert!(refused.to_string().contains("requires feature level 11"), "{refused}");
-
-    members.all().for_each(|(node, core)| members.board.plug_in(node, core.receiver()));
-    let mut applied = core.projector().applied();
-    let raised = applied.wait_for(|_| core.projector().read(|fold| fold.has_level(11)));
-    in_time("the new level", raised).await.unwrap();
-    let _: Done = served.done("/v1/sources/eu.shop-7/ban", &signed).await;
+    finish_upgrade(members).await;
+    forward(members, 4, new()).await.unwrap();
+    let refused = forward(members, 5, retired(2)).await.unwrap_err();
+    assert!(matches!(&refused, ProposeError::Malformed { why } if why.contains("RequestKeyed")), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

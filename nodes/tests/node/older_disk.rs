@@ -198,10 +198,10 @@ async fn a_member_with_a_stale_disk_rejoins_when_the_others_elect_a_leader_in_th
     all_have(&members, third, 11).await;
 }
 
-/// A member of a released version: it knows no sightings.
-struct Released(Arc<dyn PeerService>);
+/// A member whose sightings do not arrive.
+struct WithoutSightings(Arc<dyn PeerService>);
 
-impl PeerService for Released {
+impl PeerService for WithoutSightings {
     fn answer(&self, from: NodeId, request: PeerRequest) -> BoxFuture<'_, PeerReply> {
         match request {
             PeerRequest::Disks(_) => Box::pin(std::future::ready(PeerReply::Refused("unknown".to_owned()))),
@@ -212,7 +212,7 @@ impl PeerService for Released {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_sightings_a_member_detects_its_stale_disk_from_the_leaders_heartbeat() {
-    let mut members = Members::start_behind(3, |service| Arc::new(Released(service))).await;
+    let mut members = Members::start_behind(3, |service| Arc::new(WithoutSightings(service))).await;
     let [leader, older, third] = roles(&members).await;
     take_copy(&mut members, older).await;
     members.kill(third).await;

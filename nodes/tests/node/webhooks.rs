@@ -320,7 +320,7 @@ async fn a_node_reports_its_receivers_so_that_differences_between_nodes_are_foun
     let said = async |hooks: Vec<WebhookConfig>| {
         let served = served_under(1, |config| config.webhooks = hooks).await;
         let status: Status = served.get("/v1/status").await;
-        let digest = status.webhook_receivers.unwrap();
+        let digest = status.webhook_receivers;
         let (_, metrics) = served.asked(TOKEN, "/metrics").await;
         assert!(metrics.contains(&format!("\nmuster_webhook_receivers_digest {digest}\n")), "{metrics}");
         digest

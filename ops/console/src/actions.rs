@@ -11,7 +11,8 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::response::Redirect;
 use ops_present::exit_code::code_of;
-use ops_present::views::cases::{PendingDecisions, Selection, group_contents, left_undecided, waiting};
+use ops_present::output::joined;
+use ops_present::views::cases::{PendingDecisions, Selection, group_contents, left_undecided, still_upheld, waiting};
 use ops_present::views::scenarios::{adopted_at, in_force};
 use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
@@ -19,7 +20,7 @@ use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::Factor;
 use nodes_api::endpoint::Endpoint;
 use nodes_api::{
-    AdoptScenarios, BanSource, ClearFlag, DecideCases, DecideFlagGroup, DeviceLabel, Done, DropHeld,
+    AdoptScenarios, BanSource, CASES_MAX, ClearFlag, DecideCases, DecideFlagGroup, DeviceLabel, Done, DropHeld,
     HeldStepsAnswer, IncludeLots, LabelUnits, OrderOperation, RefusedStep, ReleaseHeld, SetBreaker,
     StepDecision, SwitchUpdate, UnbanSource, endpoints,
 };
@@ -28,8 +29,6 @@ use projector::{CaseStatus, CaseView};
 
 /// The number of concurrent requests for decisions. A node allows each caller only a few.
 const POSTS_AT_ONCE: usize = 8;
-/// The maximum number of cases that a node decides in one request.
-const CASES_AT_ONCE: usize = 1000;
 
 pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: Bytes) -> Redirect {
     let form = Form::read(&body);
@@ -165,7 +164,7 @@ async fn decide(console: &Console, form: &Form) -> Result<String> {
             let decision = if decision == "upheld" { Decision::Upheld } else { Decision::Reversed };
             let mut request = DecideCases { cases: Vec::new(), decision, by, reason };
             let mut refused = Vec::new();
-            for some in cases.chunks(CASES_AT_ONCE) {
+            for some in cases.chunks(CASES_MAX) {
                 request.cases = some.to_vec();
                 let decided = console.api.post(endpoints::DECIDE_CASES, &request).await?.cases;
                 refused.extend(
@@ -205,7 +204,14 @@ async fn decide_group(console: &Console, form: &Form) -> Result<Notice> {
         reason: form.get("reason").to_owned(),
     };
     let decided = console.api.post(endpoints::DECIDE_FLAG_GROUP, &request).await?;
-    let warnings = left_undecided(&decided).into_iter().collect();
+    let mut warnings = Vec::from_iter(left_undecided(&decided));
+    if decision == Decision::Reversed {
+        let upheld = still_upheld(&console.api, &request.rule).await.context("the flags were closed")?;
+        let cases = joined(upheld.iter().map(|case| case.case), ", ");
+        warnings.extend((!upheld.is_empty()).then(|| {
+            format!("an earlier decision keeps these cases in force, until you reinstate their devices: {cases}")
+        }));
+    }
     Ok(Notice { warnings, ..format!("{verb} {}.", group_contents(&decided.group)).into() })
 }
 

@@ -6,7 +6,7 @@ use super::form::Form;
 use super::pages::customer::customer_of;
 use super::{Console, Notice};
 use anyhow::{Result, ensure};
-use ops_present::output::counted;
+use ops_present::views::erasure::erasure_warnings;
 use nodes_api::billing::CreateLicense;
 use nodes_api::{CustomerErasure, EraseCustomer, endpoints};
 use projector::names::same;
@@ -37,12 +37,7 @@ pub(super) async fn erase(console: &Console, form: &Form) -> Result<Notice> {
     let request = EraseCustomer { name, confirm: true, by: Some(console.by.clone()) };
     let CustomerErasure { records, files_expire_at, .. } =
         console.api.post(endpoints::ERASE_CUSTOMER, &request).await?;
-    let mut warnings = Vec::from_iter(
-        records.shared_references.iter().map(|it| format!("other codes keep the reference {it}")),
-    );
-    if records.paid_licenses > 0 {
-        warnings.push(format!("service continues for {}", counted(records.paid_licenses, "license")));
-    }
+    let warnings = erasure_warnings(&records);
     let until = files_expire_at.map_or_else(|| "they expire".to_owned(), |time| time.to_string());
     let text = format!("The customer was erased. The encrypted log files keep the data until {until}.");
     Ok(Notice { page: Some(format!("/license/{license}")), warnings, ..text.into() })

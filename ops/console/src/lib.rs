@@ -57,7 +57,7 @@ pub struct Console {
     by: String,
     /// `None` in a team session, where the request has already been authenticated.
     guard: Option<Guard>,
-    /// The user's identity, as the nodes last reported it; `None` if they did not, as with older nodes.
+    /// The user's identity, as the nodes last reported it; `None` if they did not.
     identity: parking_lot::Mutex<Option<Identity>>,
     reader: tokio::sync::Mutex<OverviewReader>,
     /// The result of the last form, which the next page shows.

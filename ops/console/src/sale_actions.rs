@@ -8,7 +8,7 @@ use super::{Console, Notice};
 use anyhow::{Result, bail};
 use ops_present::output::counted;
 use nodes_api::{LicenseAction, LicenseRow, ReplaceCode, UseCode, VoidSale, endpoints};
-use nodes_client::confirmation::{Confirmation, Stop};
+use ops_present::impact::dry_run;
 
 /// Replaces an unredeemed code with a new one.
 pub(super) async fn replace_code(console: &Console, form: &Form) -> Result<Notice> {
@@ -47,8 +47,7 @@ pub(super) async fn void_order(console: &Console, form: &Form) -> Result<Notice>
     let reseller = Some(form.get("reseller").to_owned()).filter(|name| !name.is_empty());
     let body =
         VoidSale { reference: form.get("reference").to_owned(), use_ledger: true, reseller, by, reason };
-    if let (_, Some(Stop::DryRun(impact))) =
-        Confirmation::DryRun.during(console.api.post(endpoints::VOID_SALE, &body)).await
+    if let Ok(impact) = dry_run(console.api.post(endpoints::VOID_SALE, &body)).await
         && impact.warning.is_some()
     {
         require_confirmed(impact)?;

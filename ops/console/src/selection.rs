@@ -9,6 +9,7 @@ use super::pages::sale::{ADD_DAYS, SHOWN, reference_of};
 use super::time_zone::future_date;
 use super::{Console, Notice};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use ops_present::impact::dry_run;
 use ops_present::listing::pages;
 use ops_present::output::counted;
 use ops_present::times::{self, TimeRole};
@@ -189,10 +190,7 @@ async fn post_in_parts<R: Row>(console: &Console, form: &Form, rows: &[R]) -> Re
     let confirmation = Confirmation::current();
     let mut impact = Impact::none();
     for part in rows.chunks(ROWS_MAX) {
-        match Confirmation::DryRun.during(R::post(console, form, part)).await {
-            (_, Some(Stop::DryRun(of_part))) => impact.add(of_part),
-            (posted, _) => drop(posted?),
-        }
+        impact.add(dry_run(R::post(console, form, part)).await?);
     }
     require_confirmed(impact)?;
     let (mut done, mut waiting) = (Vec::new(), None);

@@ -4,7 +4,7 @@ use super::form::Form;
 use super::time_zone::zone;
 use super::{Console, Shared};
 use ops_present::rollouts::windows::read_windows;
-use ops_present::rollouts::{SignedFiles, parse_time_in, start, usual_rules};
+use ops_present::rollouts::{FIRST_SECONDS, SignedFiles, complete_plan, parse_time_in, start, usual_rules};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use axum::body::Bytes;
 use axum::extract::{Multipart, State};
@@ -14,9 +14,6 @@ use nodes_api::{CreateUpdate, PlanUpdate};
 use provisioning::armor::{self, Kind};
 use std::collections::BTreeMap;
 use std::path::Path;
-
-/// The minimum time for which the canary group has the offer before the rest of the fleet.
-const FIRST_SECONDS: u32 = 86_400;
 
 /// The fields of the form, by name.
 struct Fields(BTreeMap<String, Bytes>);
@@ -59,13 +56,12 @@ fn plan(fields: &Fields) -> Result<Option<PlanUpdate>> {
     let requires = filled("requires")?.map(str::parse).transpose();
     let plan = PlanUpdate {
         requires: requires.context("the required version must be a whole number")?,
-        first_seconds: if first_group.is_some() { FIRST_SECONDS } else { 0 },
         first_group,
         not_before: not_before.map_err(|why| anyhow!("invalid start time: {why}"))?,
         windows: window.map_err(|why| anyhow!("invalid installation window: {why}"))?.unwrap_or_default(),
         ..PlanUpdate::default()
     };
-    Ok((plan != PlanUpdate::default()).then_some(plan))
+    Ok(complete_plan(plan, FIRST_SECONDS))
 }
 
 impl Fields {

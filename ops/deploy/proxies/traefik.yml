@@ -38,7 +38,7 @@ http:
   middlewares:
     # The expression removes every matching header of the client, and then copies those of the authorizer.
     # It includes Muster_Device and Muster.Device, which CGI-style services read as Muster-Device.
-    # With `?cookies`, an authorizer of 0.4.0 or later returns the client's cookies without the token.
+    # With `?cookies`, the authorizer returns the client's cookies without the token.
     # The check gets no other header of the client, because X-Original-URI would choose the path that the limits see.
     muster:
       forwardAuth:

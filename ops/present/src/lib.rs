@@ -14,6 +14,7 @@ pub mod device_list;
 pub mod dirs;
 pub mod exit_code;
 pub mod honest_fleet;
+pub mod impact;
 pub mod interrupt;
 pub mod listing;
 pub mod moment;

@@ -89,7 +89,7 @@ impl Cluster {
         let (forgotten, stamp) = (fold.applied(), fold.stamp());
         let node = |number: usize| {
             let fold = SharedProjector::without_peers(fold.clone());
-            let networks = Networks::of_one_version(fold.clone());
+            let networks = Networks::new(fold.clone());
             let number = number as NodeId + 1;
             let parts = parts(&shared, &fold, &networks, clock, &entropy, number, gate);
             let ingress = SteppedIngress::new(parts);

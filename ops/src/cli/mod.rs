@@ -192,7 +192,7 @@ fn run_command() -> ExitCode {
     if !global.json {
         say(&format!("muster: {}", exit::in_words(&error)));
     } else if !exit::is_answered(&error) {
-        let refusal = exit::reported_refusal(&error).map(|known| name_of(&known));
+        let refusal = exit::refusal_of(&error).map(|known| name_of(&known));
         let refusal = refusal.or_else(|| Some(error.downcast_ref::<AnyRefusal>()?.code.clone()));
         let _ = global
             .answer(fields! { ok: false, error: exit::in_words(&error), exit_code: code, code: refusal }, "");

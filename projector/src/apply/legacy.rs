@@ -6,6 +6,14 @@ use super::working_state::WorkingState;
 use crate::features;
 use events::vocabulary::Event;
 
+/// The events that only `legacy` modules apply.
+const RETIRED: [&str; 3] = ["OperationSettled", "RequestKeyed", "UpdateCreated"];
+
+/// Before feature level 16, a member of an earlier release could still propose a retired event.
+pub(super) fn is_retired(state: &WorkingState, event: &str) -> bool {
+    RETIRED.contains(&event) && state.has_level(features::RETIRED_EVENTS)
+}
+
 /// Before the feature level that introduced it, an event was refused. Returns `None` if the event applies.
 pub(super) fn refuse_later_event(step: &mut Step<'_>, event: &Event) -> Option<Outcome> {
     const UNSUPPORTED: Outcome = Outcome::Declined(Decline::Unsupported);

@@ -3,7 +3,7 @@
 use super::decide::wanted;
 use super::effects::{AppliedEntry, WantOperation};
 use super::working_state::WorkingState;
-use super::{check_next, entry, order_unlogged};
+use super::{check_next, entry, legacy, order_unlogged};
 use crate::rules::scenario::ScenarioSet;
 use crate::rules::settings::Settings;
 use crate::state::flag::Flag;
@@ -114,6 +114,12 @@ impl Projector {
     #[must_use]
     pub fn has_level(&self, level: u16) -> bool {
         self.state.has_level(level)
+    }
+
+    /// Whether an event of this name is only replayed from old logs, and must not be proposed.
+    #[must_use]
+    pub fn is_retired(&self, event: &str) -> bool {
+        legacy::is_retired(&self.state, event)
     }
 
     /// The heartbeat interval that devices are granted by default.

@@ -104,6 +104,12 @@ troubles! {
         next_step: "wait a second; if the issue persists, check the node's log",
     }
 
+    /// The log is older than that of the last release, and a member keeps the leader from raising its feature level.
+    UPGRADE_INCOMPLETE {
+        severity: Failure, unready: Some(NotReadyCode::NoQuorum),
+        cause: "the node serves nothing until the other nodes run its version",
+        next_step: "stop all nodes, upgrade them, and start them again; a rolling upgrade works only from the last release",
+    }
     /// The last attempt to reload the keyring failed.
     KEYRING_REFUSED {
         alert: warning("MusterKeyringRefused", "5m"),

@@ -3,13 +3,12 @@
 use crate::api::ApiState;
 use crate::api::http::extract::Write;
 use crate::api::http::refusal::{ApiResult, Refused};
-use crate::api::writes::levels;
 use crate::api::writes::write::{author_and_reason, commit};
 use crate::config::HEARTBEAT_MS;
 use events::span::in_words;
 use events::vocabulary::HeartbeatIntervalSet;
 use nodes_api::{Done, SetHeartbeatInterval};
-use projector::{Decline, Projector, features};
+use projector::{Decline, Projector, };
 
 pub(in crate::api) async fn set(
     state: ApiState,
@@ -22,7 +21,6 @@ pub(in crate::api) async fn set(
             "`heartbeat_ms`: expected {shortest} to {longest} milliseconds"
         )));
     }
-    levels::require(&state, features::HEARTBEAT_INTERVAL, "changing the heartbeat interval")?;
     let shortest = state.read(|projector| projector.catalog().min_by_key(|plan| plan.lease_seconds));
     shortest.map_or(Ok(()), |plan| check_lease(&plan.name, plan.lease_seconds, body.heartbeat_ms))?;
     let event = HeartbeatIntervalSet { heartbeat_millis: body.heartbeat_ms, by, reason };

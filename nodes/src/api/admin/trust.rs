@@ -4,7 +4,6 @@ use crate::api::ApiState;
 use crate::api::devices::listing::LOOKED_AT_MAX;
 use crate::api::http::extract::{QueryParams, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
-use crate::api::writes::levels;
 use crate::api::writes::write::{author_and_reason, commit};
 use axum::Json;
 use events::ids::Slot;
@@ -16,7 +15,7 @@ use nodes_api::{
     RefusalCode, TrustStatus,
 };
 use projector::view::TerminalTrust;
-use projector::{DeviceView, FrozenState, KeyRotation, Projector, RegionTerminals, features};
+use projector::{DeviceView, FrozenState, KeyRotation, Projector, RegionTerminals, };
 use std::collections::BTreeMap;
 
 const PAGE_MAX: usize = 1_000;
@@ -106,7 +105,6 @@ pub(in crate::api) async fn publish(
     Write { body, caller, key, .. }: Write<PublishBundle>,
 ) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    levels::require(&state, features::KEY_ROTATION, "publishing a trust bundle")?;
     let signed = SignedBundle::parse(&body.bundle.0).map_err(refused)?;
     let ((logged, current), keyring) = (published(&state), state.deps.keyring.current());
     if current.as_ref() != Some(&signed) {

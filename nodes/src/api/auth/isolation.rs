@@ -64,7 +64,7 @@ impl Isolation {
 }
 
 /// Whether an operator needs this route while the node serves nothing else.
-pub(super) fn is_for_recovery(route: &Route) -> bool {
+pub(in crate::api) fn is_for_recovery(route: &Route) -> bool {
     let always = [endpoints::STATUS.route, endpoints::METRICS.route, endpoints::TAKE_OVER.route];
     always.iter().any(|open| open.path == route.path)
 }

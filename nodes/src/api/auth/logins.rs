@@ -15,7 +15,7 @@ use nodes_api::{
     AccessList, AccountLogin, AccountName, CallerAccess, Done, Identity, LoginList, RefusalCode, SwitchLogin,
 };
 use projector::view::AuditFilter;
-use projector::{Projector, features, names};
+use projector::{Projector, names};
 
 pub(in crate::api) async fn me(state: ApiState, Extension(caller): Extension<Caller>) -> Json<Identity> {
     Json(Identity {
@@ -39,7 +39,7 @@ pub(in crate::api) async fn name_account(
     }
     let (account, name) = (words("account", account)?, words("name", name)?);
     if state.read(|projector| {
-        projector.has_level(features::ACCOUNT_NAMES) && projector.is_new_name(&account, &name)
+        projector.is_new_name(&account, &name)
     }) {
         let _recorded =
             commit(&state, None, AccountNamed { account: account.clone(), name: name.clone() }.into())

@@ -2,7 +2,7 @@
 
 pub(super) mod access;
 pub(super) mod audit;
-mod isolation;
+pub(super) mod isolation;
 pub(super) mod logins;
 pub(super) mod managed_tokens;
 mod resellers;

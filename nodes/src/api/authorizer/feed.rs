@@ -5,7 +5,6 @@
 //! changes since the reader's last scan, page by page. Every reader gets such a scan once a minute, because a ban at
 //! the NATS auth callout also ends when the device's heartbeats arrive another way, which no entry lists as a change.
 
-use super::require_level;
 use crate::api::ApiState;
 use crate::api::admin::takeover;
 use crate::api::auth::access::Caller;
@@ -76,7 +75,6 @@ pub(in crate::api) async fn follow(
     let fence = &state.deps.generations.fence;
     fence.listened().await;
     takeover::require_open(&state)?;
-    require_level(&state)?;
     let invalid = || Refused::malformed("query: `cursor` is not a valid cursor");
     let cursor = query.cursor.map(|text| FeedCursor::parse(&text).ok_or_else(invalid)).transpose()?;
     let _place = match state.places.authorizers.enter(&caller.name) {

@@ -1,6 +1,5 @@
 //! Endpoints that return and rotate the authorizers' keys.
 
-use super::require_level;
 use crate::api::ApiState;
 use crate::api::http::extract::Write;
 use crate::api::http::freshness;
@@ -11,7 +10,6 @@ use events::vocabulary::AuthorizerKeysRotated;
 use nodes_api::{AuthorizerKeys, Done, RefusalCode, RotateAuthorizerKeys, authorizer_keys};
 
 pub(in crate::api) async fn show(state: ApiState) -> ApiResult<AuthorizerKeys> {
-    require_level(&state)?;
     // A lagging node could return a revoked key, or return keys to a revoked login.
     freshness::require_current(&state).await?;
     let (numbers, rotation) =
@@ -34,7 +32,6 @@ pub(in crate::api) async fn rotate(
     state: ApiState,
     Write { body, caller, key, .. }: Write<RotateAuthorizerKeys>,
 ) -> ApiResult<Done> {
-    require_level(&state)?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     commit(&state, key, AuthorizerKeysRotated { revoke_previous: body.revoke_previous, by, reason }.into())
         .await

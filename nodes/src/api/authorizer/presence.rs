@@ -13,8 +13,6 @@ use std::time::Duration;
 
 const SHARE_EVERY: Duration = Duration::from_secs(1);
 const SHARE_WITHIN: Duration = Duration::from_secs(2);
-/// The first feature level that supports [`PeerRequest::Authorizers`].
-const FIRST_LEVEL: u16 = 13;
 
 pub(in crate::api) async fn report(
     state: ApiState,
@@ -37,10 +35,7 @@ pub(in crate::api) async fn share(state: ApiState) {
     while state.stopping.run_until_cancelled(ticks::next(SHARE_EVERY)).await.is_some() {
         let Some(table) = deps.measures.authorizers.export() else { continue };
         let (mut peers, reports) = (deps.roster.peers(), deps.reports.borrow().clone());
-        peers.retain(|peer| {
-            let report = reports.get(&peer.node).filter(|report| report.reachable);
-            report.and_then(|report| report.status.as_ref()).is_some_and(|status| status.level >= FIRST_LEVEL)
-        });
+        peers.retain(|peer| reports.get(&peer.node).is_some_and(|report| report.reachable));
         let calls = (peers.iter())
             .map(|peer| deps.transport.call(peer, PeerRequest::Authorizers(table.clone()), SHARE_WITHIN));
         state.stopping.run_until_cancelled(futures::future::join_all(calls)).await;

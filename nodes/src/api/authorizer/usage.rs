@@ -1,7 +1,7 @@
 //! Processes usage reports. The node keeps only anomalies and new service addresses, replaces addresses with digests,
 //! and logs a bounded number of entries.
 
-use super::{client_addresses, require_level};
+use super::{client_addresses, };
 use crate::api::ApiState;
 use crate::api::auth::access::Caller;
 use crate::api::http::extract::Write;
@@ -25,7 +25,6 @@ use nodes_api::health_issues::USAGE_REPORTS_REFUSED;
 use nodes_api::roles::Right;
 use nodes_api::{DeviceLimit, SESSIONS_MAX, UsageReceipt, UsageReport, VIOLATIONS_MAX};
 use projector::Projector;
-use projector::features;
 use projector::view::{SessionSeen, SessionSurvey};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +40,6 @@ pub(in crate::api) async fn report(
     state: ApiState,
     Write { body: mut report, caller, key, large, .. }: Write<UsageReport>,
 ) -> ApiResult<UsageReceipt> {
-    require_level(&state)?;
     Refused::unless_at_most("violations", report.violations.len(), VIOLATIONS_MAX)?;
     Refused::unless_at_most("sessions", report.sessions.len(), SESSIONS_MAX)?;
     if !(1..=USAGE_WINDOW_SECONDS_MAX).contains(&report.window_seconds) {
@@ -52,7 +50,6 @@ pub(in crate::api) async fn report(
     if !(1..=INSTANCE_BYTES_MAX).contains(&report.instance.len()) {
         return Err(Refused::malformed(format!("`instance` must have 1 to {INSTANCE_BYTES_MAX} bytes")));
     }
-    state.deps.measures.authorizers.record_usage(&caller.name, &report.instance, report.window_seconds);
     let is_behind_cdn = client_addresses::check(&state, &caller.name, &report);
     let (instance, window_seconds) = (report.instance.clone(), report.window_seconds);
     let (projector, keyring) = (state.deps.projector.clone(), state.deps.keyring.current());
@@ -81,7 +78,7 @@ pub(in crate::api) async fn report(
         None => select(),
     };
     let (now, has_rules) = state
-        .read(|projector| (projector.stamp(), projector.scenarios().is_some_and(|set| set.needs_level_12())));
+        .read(|projector| (projector.stamp(), projector.scenarios().is_some_and(|set| set.counts_usage())));
     // Sightings come first in the list and in the budget, because an owner's service may depend on them.
     let sightings = state.usage_budgets.take(&caller.name, &instance, sightings, now);
     let reported = entries.len();
@@ -92,23 +89,21 @@ pub(in crate::api) async fn report(
     });
     entries.extend(&excess[..state.usage_budgets.take_reserve(devices, excess.len(), now)]);
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-    let accepts_share = state.read(|projector| projector.has_level(features::FAIR_SHARES));
     let receipt = UsageReceipt {
         logged: count(entries.len()),
         dropped: count(reported - entries.len()),
         has_rules,
-        accepts_share,
+        accepts_share: true,
     };
     // An address that does not fit is selected again from a later report.
     let spare = state.usage_budgets.take_spare(&caller.name, &instance, addresses.len() - sightings, now);
     addresses.truncate(USAGE_ENTRIES_MAX.min(sightings + spare));
     let mut dropped = receipt.dropped;
     let mut events = Vec::<Event>::new();
-    let has_facts = state.read(|projector| projector.has_level(features::BUSINESS_RULES));
     let describe = |addresses: BTreeSet<AddressDigest>| {
         let described = |address| Some(DescribedNetwork { address, facts: *facts.get(&address)? });
         let entries = Vec::from_iter(addresses.into_iter().filter_map(described));
-        (has_facts && !entries.is_empty()).then(|| Event::from(NetworksDescribed { entries }))
+        (!entries.is_empty()).then(|| Event::from(NetworksDescribed { entries }))
     };
     for entries in entries.chunks(USAGE_ENTRIES_MAX) {
         events.extend(describe(entries.iter().map(|entry| entry.address).collect()));
@@ -194,9 +189,7 @@ pub fn usage_entries(
         });
     let mut entries: Vec<_> = violations.collect();
     projector.read(|projector| {
-        // An older member could not read such an entry.
-        let is_known = |kind| kind != UsageKind::OverShare || projector.has_level(features::FAIR_SHARES);
-        entries.retain(|entry| is_known(entry.kind) && projector.slot_of(&entry.device).is_some());
+        entries.retain(|entry| projector.slot_of(&entry.device).is_some());
     });
     let addresses = survey.addresses();
     entries.extend(survey.entries(&projector.read(Projector::silent_regions)));

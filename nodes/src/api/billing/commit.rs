@@ -6,7 +6,6 @@ use crate::api::http::extract::{Id, UnchangedSince};
 use crate::api::http::freshness::require_current;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::licenses::joined;
-use crate::api::writes::levels;
 use crate::api::writes::write::{author_and_reason, commit_unless_changed, done, propose};
 use crate::api::writes::write_guard::amend_impact;
 use axum::Json;
@@ -16,7 +15,7 @@ use events::ids::LicenseId;
 use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::{Event, LedgerChanged, WriteKeyed, WriteSubject};
 use nodes_api::billing::{LicenseChanged, LicenseResult, LicenseResults};
-use projector::{Decline, Outcome, features};
+use projector::{Decline, Outcome, };
 
 /// The license that a request changes.
 pub(in crate::api) struct Target {
@@ -32,18 +31,13 @@ impl FromRequestParts<ApiState> for Target {
         let Ok(state) = ApiState::from_request_parts(parts, shared).await;
         let Id(license) = Id::from_request_parts(parts, shared).await?;
         let since = UnchangedSince::from_request_parts(parts, shared).await?;
-        require_ready(&state).await?;
+        // Warnings, labels and references are read from this node's state, so it must include all acknowledged writes.
+        require_current(&state).await?;
         if !state.read(|projector| state.sees_license(projector, &license)) {
             return Err(Refused::declined(Decline::UnknownLicense));
         }
         Ok(Target { state, license, since })
     }
-}
-
-/// Warnings, labels and references are read from this node's state, so it must include all acknowledged writes.
-pub(super) async fn require_ready(state: &ApiState) -> Result<(), Refused> {
-    require_current(state).await?;
-    levels::require(state, features::BILLING, "API version 2")
 }
 
 impl Target {

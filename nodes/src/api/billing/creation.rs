@@ -1,11 +1,12 @@
 //! Creates and imports licenses, and sets their customers.
 
-use super::commit::{Target, commit_list, require_ready};
+use super::commit::{Target, commit_list, };
 use super::devices::device_named;
 use super::import_holds;
 use crate::api::ApiState;
 use crate::api::devices::naming::name;
 use crate::api::http::extract::{UnchangedSince, Write};
+use crate::api::http::freshness::require_current;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes::short;
 use crate::api::writes::write::{author, author_and_reason};
@@ -29,7 +30,7 @@ pub(in crate::api) async fn create_license(
     let CreateLicense { reference, customer, plan, device, reseller, by, reason } = body;
     caller.require(&state, Right::Sell)?;
     let signature = author_and_reason(&caller, by, reason)?;
-    require_ready(&state).await?;
+    require_current(&state).await?;
     let row =
         ImportedLicense { customer, plan, device, reference: Some(reference), ..ImportedLicense::default() };
     let event = creation(&state, row, reseller.as_deref(), signature)?;
@@ -43,7 +44,7 @@ pub(in crate::api) async fn import_licenses(
     caller.require(&state, Right::Sell)?;
     Refused::unless_some("licenses", "licenses", body.licenses.len(), ROWS_MAX)?;
     let signature = author_and_reason(&caller, body.by, body.reason)?;
-    require_ready(&state).await?;
+    require_current(&state).await?;
     let actor = caller.actor(&state);
     let row = |row: ImportedLicense| {
         if [row.paid_until.is_some(), row.endless, row.unpaid].into_iter().filter(|it| *it).count() != 1 {

@@ -1,13 +1,13 @@
 //! Payments, refunds, holds and cancellations.
 
-use super::commit::{ListRow, Target, commit_list, require_ready};
+use super::commit::{ListRow, Target, commit_list, };
 use super::creation::required;
 use crate::api::ApiState;
 use crate::api::http::extract::Write;
 use crate::api::http::freshness::expected_future;
+use crate::api::http::freshness::require_current;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes;
-use crate::api::writes::levels;
 use crate::api::writes::write::author_and_reason;
 use events::ids::LicenseId;
 use events::time::Timestamp;
@@ -18,7 +18,7 @@ use nodes_api::billing::{
     RefundPayment, SetCancellation,
 };
 use nodes_api::{ROWS_MAX, SwitchLicense, UndoLicenseChange, UseCode};
-use projector::{Decline, features};
+use projector::{Decline, };
 
 /// A month in milliseconds, sent by mistake, exceeds this.
 const CREDIT_SECONDS_MAX: u64 = 25 * 366 * 86_400;
@@ -51,7 +51,7 @@ pub(in crate::api) async fn record_payments(
 ) -> ApiResult<LicenseResults> {
     Refused::unless_some("payments", "payments", body.payments.len(), ROWS_MAX)?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    require_ready(&state).await?;
+    require_current(&state).await?;
     let actor = caller.actor(&state);
     let row = |row: PaymentRow| {
         let license = row.license;
@@ -207,9 +207,6 @@ pub(in crate::api) fn ledger_change_of(
 fn payment(state: &ApiState, row: PaymentRow) -> Result<LedgerChange, Refused> {
     let reference = required("reference", row.reference)?;
     let plan = row.plan.map(|plan| codes::short("plan", plan)).transpose()?;
-    if row.trial {
-        levels::require(state, features::TRIALS, "`trial`")?;
-    }
     let has_terms = plan.is_some() || row.goodwill;
     match (row.until, row.endless, row.credit_seconds) {
         _ if row.trial && (plan.is_none() || row.until.is_none()) => {

@@ -1,9 +1,10 @@
 //! The plan catalog, and the plans and add-ons of licenses.
 
-use super::commit::{Target, require_ready};
+use super::commit::{Target, };
 use crate::api::ApiState;
 use crate::api::admin::heartbeat_interval::check_lease;
 use crate::api::http::extract::Write;
+use crate::api::http::freshness::require_current;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes::{checked, plan_for_change, short};
 use crate::api::writes::write::{author_and_reason, done, propose};
@@ -30,7 +31,7 @@ pub(in crate::api) async fn define_plan(
 ) -> ApiResult<Done> {
     caller.require(&state, Right::Sell)?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    require_ready(&state).await?;
+    require_current(&state).await?;
     let known = state
         .read(|projector| projector.catalog().find(|plan| plan.name.eq_ignore_ascii_case(body.name.trim())));
     let lease_seconds =

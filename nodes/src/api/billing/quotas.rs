@@ -1,8 +1,8 @@
 //! Changes resellers' quotas.
 
-use super::commit::require_ready;
 use crate::api::ApiState;
 use crate::api::http::extract::Write;
+use crate::api::http::freshness::require_current;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes::short;
 use crate::api::writes::write::{author_and_reason, commit};
@@ -22,7 +22,7 @@ pub(in crate::api) async fn change_quota(
     }
     let (by, reason) = author_and_reason(&caller, by, reason)?;
     let (reseller, plan) = (short("reseller", reseller)?, short("plan", plan)?);
-    require_ready(&state).await?;
+    require_current(&state).await?;
     let event = QuotaChanged { reseller: reseller.clone(), plan, add_days, by, reason };
     let Json(done) = commit(&state, key, event.into()).await?;
     let (quotas, has_token) = state.read(|it| (it.quotas(&reseller), it.has_own_token(&reseller)));

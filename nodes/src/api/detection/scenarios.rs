@@ -10,7 +10,7 @@ use crate::api::http::limits::LargeBodyPermit;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::log::history::with_history;
 use crate::api::writes::write::{author_and_reason, commit, commit_unless_changed};
-use crate::api::writes::{levels, write_guard};
+use crate::api::writes::{write_guard};
 use crate::history::{HistoryError, HistoryReader, apply};
 use axum::Json;
 use axum::extract::Extension;
@@ -82,22 +82,6 @@ pub(in crate::api) async fn adopt(
     Write { body: adopt, caller, key, .. }: Write<AdoptScenarios>,
 ) -> ApiResult<Done> {
     let (set, kept) = read(&state, &heads, &adopt.text)?;
-    if set.is_newer_than(13) {
-        levels::require(&state, 14, "a rule without `raises`, or with a newer signal or field")?;
-    }
-    if set.is_newer_than(14) {
-        levels::require(
-            &state,
-            15,
-            "a rule with a newer field, signal or value, such as `title`, `service_over_share` or `imported`",
-        )?;
-    }
-    if set.needs_level_12() {
-        levels::require(&state, 12, "a rule on a `service_…` signal")?;
-    }
-    if set.needs_level_11() {
-        levels::require(&state, 11, "a rule with `tell_customer`, `known`, `share` or another newer field")?;
-    }
     if set.len() == kept.len() {
         let why = "the set contains no rule, so nothing would be detected";
         return Err(Refused::new(RefusalCode::Malformed, why, "include the rules that should be active"));

@@ -5,13 +5,11 @@ use crate::api::enforcement::commands::{DEVICES_MAX, for_each_device};
 use crate::api::http::extract::{Id, Write};
 use crate::api::http::freshness;
 use crate::api::http::refusal::{ApiResult, Refused};
-use crate::api::writes::levels;
 use crate::api::writes::write::{author_and_reason, commit};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::DeviceId;
 use events::vocabulary::{HardwareKeyBound, HardwareKeyReplaced, HardwareKeyUnbound};
 use nodes_api::{BindDevice, ChangeBindings, Done, OrderedMany, SwitchLicense};
-use projector::features;
 
 pub(in crate::api) async fn bind(
     state: ApiState,
@@ -19,7 +17,7 @@ pub(in crate::api) async fn bind(
     Write { body, caller, key: request, .. }: Write<BindDevice>,
 ) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    require_level(&state).await?;
+    freshness::require_current(&state).await?;
     if body.replace {
         let key = body.key.ok_or_else(|| Refused::malformed("`replace` requires `key`"))?;
         return commit(&state, request, HardwareKeyReplaced { device, key, by, reason }.into()).await;
@@ -34,7 +32,7 @@ pub(in crate::api) async fn unbind(
     Write { body, caller, key, .. }: Write<SwitchLicense>,
 ) -> ApiResult<Done> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    require_level(&state).await?;
+    freshness::require_current(&state).await?;
     commit(&state, key, HardwareKeyUnbound { device, by, reason }.into()).await
 }
 
@@ -44,7 +42,7 @@ pub(in crate::api) async fn change_bindings(
 ) -> ApiResult<OrderedMany> {
     Refused::unless_some("devices", "devices", body.devices.len(), DEVICES_MAX)?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    require_level(&state).await?;
+    freshness::require_current(&state).await?;
     let event = |device| {
         let (by, reason) = (by.clone(), reason.clone());
         match body.bound {
@@ -66,8 +64,3 @@ fn freshly_proven_key(state: &ApiState, device: &DeviceId) -> Option<HardwareKey
     })
 }
 
-/// Also waits until this node is up to date, so that it knows the latest keys.
-pub(in crate::api) async fn require_level(state: &ApiState) -> Result<(), Refused> {
-    freshness::require_current(state).await?;
-    levels::require(state, features::HARDWARE_KEYS, "a hardware key")
-}

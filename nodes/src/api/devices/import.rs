@@ -35,7 +35,7 @@ pub(in crate::api) async fn manifest(
     };
 
     if opened.entries.iter().any(|entry| entry.hardware_key.is_some()) {
-        super::hardware_keys::require_level(&state).await?;
+        crate::api::http::freshness::require_current(&state).await?;
     }
 
     let mut report = ImportReport {

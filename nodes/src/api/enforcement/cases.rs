@@ -13,15 +13,13 @@ use events::case_number::CaseNumber;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::FlagKind;
 use events::vocabulary::{CaseDecided, Event, StepApproved, StepRejected};
-use nodes_api::{
+use nodes_api::{CASES_MAX, 
     CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, StepDecision,
 };
 use projector::names::same;
 use projector::view::FlagSubject;
 use projector::{CaseStatus, CaseView, Decline, Outcome, Projector};
 
-/// The most cases that one request may decide.
-const CASES_MAX: usize = 1000;
 
 pub(in crate::api) async fn list(
     state: ApiState,

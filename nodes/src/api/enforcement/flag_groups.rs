@@ -5,7 +5,7 @@ use crate::api::auth::write_limits::limit_reach;
 use crate::api::http::extract::{QueryParams, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::write::{author_and_reason, propose, words};
-use crate::api::writes::{levels, write_guard};
+use crate::api::writes::{write_guard};
 use axum::Json;
 use events::ids::LogIndex;
 use events::vocabulary::policy::Decision;
@@ -13,7 +13,6 @@ use events::vocabulary::shared::FlagKind;
 use events::vocabulary::{Event, WriteKeyed};
 use nodes_api::roles::Right;
 use nodes_api::{DecideFlagGroup, DecidedFlagGroup, FlagGroupQuery, RefusalCode};
-use projector::features;
 use projector::view::FlagGroups;
 
 /// An entry gets no further subject once it has this many events.
@@ -33,7 +32,6 @@ pub(in crate::api) async fn decide(
 ) -> ApiResult<DecidedFlagGroup> {
     let DecideFlagGroup { rule, through, decision, by, reason } = body;
     let (by, reason) = author_and_reason(&caller, Some(by), reason)?;
-    levels::require(&state, features::RULE_BREAKERS, "a decision for a whole rule")?;
     require_applied(&state, through).await?;
     let rule = known_rule(&state, rule)?;
     let plan =

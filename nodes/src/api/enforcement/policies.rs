@@ -5,7 +5,7 @@ use crate::api::ApiState;
 use crate::api::http::extract::{UnchangedSince, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::write::{author_and_reason, commit_unless_changed};
-use crate::api::writes::{levels, write_guard};
+use crate::api::writes::{write_guard};
 use axum::Json;
 use axum::http::HeaderMap;
 use events::vocabulary::{PoliciesAdopted, WriteSubject};
@@ -46,9 +46,6 @@ pub(in crate::api) async fn adopt(
     let (there, copy) = state.read(|projector| (projector.selectable(), projector.trial_copy()));
     let text = older_policies::restored(&body.text);
     let policies = read("text", &text, &there)?;
-    if policies.iter().any(Policy::confines) {
-        levels::require(&state, projector::features::CONFINEMENT, "the step `confine`")?;
-    }
     if policies.is_empty() {
         let why = "the file contains no policy, so automation would do nothing, even about proven clones";
         let what_to_do = "add [policy.NAME] with `when` and `steps`; to stop automation, run `muster operation trip-breaker`";

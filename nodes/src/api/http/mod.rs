@@ -7,6 +7,7 @@ pub(super) mod cursor;
 pub(super) mod extract;
 pub(super) mod freshness;
 pub(super) mod json_body;
+pub(super) mod level_gate;
 pub(super) mod limits;
 pub(super) mod own_writes;
 pub(super) mod refusal;

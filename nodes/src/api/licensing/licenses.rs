@@ -7,7 +7,6 @@ use crate::api::billing::ledger::{hold_name, ledger_change_of};
 use crate::api::http::extract::{Id, UnchangedSince, Write};
 use crate::api::http::freshness::expected_future;
 use crate::api::http::refusal::{ApiResult, Refused, each_row};
-use crate::api::writes::levels::all_know;
 use crate::api::writes::rows::commit_rows;
 use crate::api::writes::write;
 use crate::api::writes::write::{author_and_reason, commit_unless_changed, commit_with};
@@ -28,7 +27,7 @@ use nodes_api::{
     RenewLicense, RowsDone, SwitchLicense, TokenLeft, TransferLicense,
 };
 use projector::view::{LicenseState, LicenseView};
-use projector::{Command, Decline, features};
+use projector::{Command, Decline, };
 
 /// The advice for a license that has ended, and whose device has redeemed another code since.
 const KEEP_PAID_TIME: &str = "convert its remaining paid time to a code (`muster license cancel … --now --keep-code FILE`), and top up \
@@ -59,10 +58,7 @@ pub(in crate::api) async fn renew(
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let expires = body.expires;
     let event = LicenseRenewed { license, expires, by, reason }.into();
-    let warning = joined([
-        lost_time(&state, &license, expires),
-        state.read(|projector| projector.license_warning(&event)),
-    ]);
+    let warning = state.read(|projector| projector.license_warning(&event));
     let done = commit_unless_changed(&state, key, (WriteSubject::License(license), since), event).await;
     let done = done.map_err(|refused| with_warning(&state, refused, &warning));
     // Leave this check to the projector, since a retry may specify a time that has passed in the meantime.
@@ -74,23 +70,6 @@ pub(in crate::api) async fn renew(
         false => refused.with_advice(Decline::DeviceLicensed, KEEP_PAID_TIME),
     })?;
     Ok(Json(LicenseDone { warning, ..answer(&state, license, done)?.0 }))
-}
-
-/// Before feature level 15, renewing a canceled license can set an end date earlier than the one that was paid for.
-fn lost_time(state: &ApiState, license: &LicenseId, expires: Timestamp) -> Option<String> {
-    if state.read(|projector| projector.has_level(features::EXACT_PAID_TIME)) {
-        return None;
-    }
-    let paid = read(state, license).ok()?.paid_until().filter(|_| expires != Timestamp::ZERO)?;
-    let (lost, restoring) = match paid {
-        Timestamp::ZERO => ("it had no expiry before it was cancelled".to_owned(), "without end".to_owned()),
-        _ if paid <= expires => return None,
-        _ => {
-            let days = paid.millis_since(expires).div_ceil(DAY_MILLIS);
-            (format!("that is {days} days less than the customer has paid for"), format!("until {paid}"))
-        }
-    };
-    Some(format!("{license} now ends {expires}, but {lost}; renew it {restoring} to restore that time"))
 }
 
 pub(in crate::api) async fn cancel(
@@ -271,19 +250,17 @@ async fn take_away(
     if read(state, &license).is_ok_and(|license| license.unassigned) {
         return commit(state, key, license, event).await;
     }
-    let recall = Event::from(recall);
-    let recalled = all_know(state, recall.level());
     let warning = warning(state, &event);
-    let done = commit_with(state, key, event, recalled.then_some(recall)).await;
+    let done = commit_with(state, key, event, Some(recall.into())).await;
     let done = done.map_err(|refused| with_warning(state, refused, &warning))?;
     let license = read(state, &license)?;
     let token = state.read(|projector| {
         let recall = |order: &&Command| order.directive.kind == OperationKind::SuspendLicense;
-        let order = projector.operations_of(&device).rev().find(recall).filter(|_| recalled);
+        let order = projector.operations_of(&device).rev().find(recall);
         let at_the_latest = projector.stamp().plus_millis(u64::from(license.plan.lease_seconds) * 1_000);
         let until = order.map_or(at_the_latest, |order| order.directive.expires);
         let is_gone = order.is_some_and(|order| order.settled.is_some()) || until <= projector.stamp();
-        (!is_gone).then_some(TokenLeft { device, recalled, until })
+        (!is_gone).then_some(TokenLeft { device, recalled: true, until })
     });
     Ok(Json(LicenseDone {
         index: done.index,

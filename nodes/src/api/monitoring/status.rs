@@ -87,19 +87,19 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
         held_steps,
         clock: clock(deps.clock_guard.verdict()),
         harmful_rules: deps.projector.read(Projector::harmful_rules),
-        level: Some(projector::SNAPSHOT_VERSION),
-        level_in_force: Some(deps.projector.read(Projector::level_in_force)),
-        heartbeat_ms: Some(deps.projector.read(Projector::heartbeat_millis)),
+        level: projector::SNAPSHOT_VERSION,
+        level_in_force: deps.projector.read(Projector::level_in_force),
+        heartbeat_ms: deps.projector.read(Projector::heartbeat_millis),
         members: members(state, &reports, applied),
-        webhook_receivers: Some(receivers_digest(&deps.config.webhooks)),
+        webhook_receivers: receivers_digest(&deps.config.webhooks),
         archive: deps.measures.archive.lock().clone(),
         deleted_through: *deps.measures.deleted_through.lock(),
         last_missing_entry: deps.gaps.last_missing(),
-        distance: Some(distance(state, &reports)),
-        nats: Some(nats(deps)),
+        distance: distance(state, &reports),
+        nats: nats(deps),
         counts,
-        recent_heartbeats: Some(RecentHeartbeats { count, within_millis }),
-        silent: Some(counted.silent),
+        recent_heartbeats: RecentHeartbeats { count, within_millis },
+        silent: counted.silent,
         terminals: terminals(counted.terminals.clone()),
         restore: counted
             .restore
@@ -114,7 +114,7 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
         counters: state.counters_by_name().into_iter().map(|(name, it)| (name, it.count)).collect(),
         authorizers: Vec::new(),
         recent_requests: Vec::new(),
-        troubles: None,
+        troubles: Vec::new(),
     }
 }
 

@@ -7,7 +7,7 @@ use crate::api::http::cursor::PageRequest;
 use crate::api::http::extract::{Id, QueryParams, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::write::author_and_reason;
-use crate::api::writes::{levels, unknown_items, write};
+use crate::api::writes::{unknown_items, write};
 use axum::Json;
 use events::ids::{DeviceId, RolloutId, Slot};
 use events::limits::{GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX, UPDATE_LOTS_MAX};
@@ -19,7 +19,7 @@ use nodes_api::{
     SwitchUpdate, UpdateDevices, UpdateDone,
 };
 use projector::view::{RolloutDeviceView, RolloutView};
-use projector::{Decline, features, names};
+use projector::{Decline, names};
 use std::collections::BTreeSet;
 
 /// The number of devices examined per read of the projector.
@@ -105,10 +105,6 @@ pub(in crate::api) async fn push(
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let view = find(&state, rollout)?;
     let is_last = view.end.is_none() && usize::from(view.phase) >= view.rules.phases.len();
-    if view.scheduled {
-        // Earlier levels would skip the first phase, and still wait for the start time.
-        levels::require(&state, features::OBSERVED_UPDATES, "starting a scheduled rollout early")?;
-    }
     let phase = view.phase + u8::from(!view.scheduled);
     // Leave this check to the projector, since an earlier attempt of this request may have started the last phase.
     let done = commit(&state, key, rollout, UpdatePushed { rollout, phase, by, reason }.into()).await;

@@ -2,7 +2,7 @@
 //! idempotent by rollout id.
 
 use crate::api::ApiState;
-use crate::api::writes::{levels, unknown_items, write};
+use crate::api::writes::{unknown_items, write};
 
 use super::progress::{name_unknown, too_many};
 use crate::api::http::extract::{Id, Write};
@@ -16,7 +16,7 @@ use events::limits::{UPDATE_CHOSEN_MAX, UPDATE_PHASES_MAX, UPDATE_WINDOWS_MAX};
 use protocol::update::{Offer, SignedOffer};
 use events::vocabulary::rollout::{FirstPhase, RolloutPlan};
 use events::vocabulary::{
-    Event, StagedUpdatePlanned, UpdateAborted, UpdateCreated, UpdatePaused, UpdatePlanned, UpdateResumed,
+    Event, StagedUpdatePlanned, UpdateAborted, UpdatePaused, UpdatePlanned, UpdateResumed,
     WriteKeyed,
 };
 use nodes_api::{Base64, CreateUpdate, PlanUpdate, RefusalCode, SwitchUpdate, UpdateDone, UpdateList};
@@ -53,19 +53,12 @@ pub(in crate::api) async fn create(
     let way_back = other_version_of(&state, &offer).filter(|_| !body.same_artifact);
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (signed_offer, rules) = (body.offer.0.clone(), body.rules);
-    let mut chosen = Vec::new();
     Refused::unless_at_most("rules.phases", rules.phases.len(), UPDATE_PHASES_MAX)?;
-    // Members at feature level 9 support only rollouts without a plan.
-    let event = match body.plan {
-        None if !levels::all_know(&state, 10) => {
-            UpdateCreated { offer: signed_offer, rules, by, reason }.into()
-        }
-        plan => {
-            let requires = plan.as_ref().and_then(|plan| plan.requires).filter(|version| *version > 0);
-            let plan = plan_of(&state, plan.unwrap_or_default())?;
-            chosen.extend(plan.first.iter().flat_map(|first| first.devices.iter().copied()));
+            let requires = body.plan.as_ref().and_then(|plan| plan.requires).filter(|version| *version > 0);
+            let plan = plan_of(&state, body.plan.unwrap_or_default())?;
+            let chosen = Vec::from_iter(plan.first.iter().flat_map(|first| first.devices.iter().copied()));
             let planned = UpdatePlanned { offer: signed_offer, rules, plan, by, reason };
-            match requires {
+let event = match requires {
                 None => Event::from(planned),
                 Some(requires) if requires < offer.firmware => {
                     StagedUpdatePlanned { planned, requires }.into()
@@ -75,9 +68,7 @@ pub(in crate::api) async fn create(
                         format!("expected a version below the offered {}, got {requires}", offer.firmware);
                     return Err(malformed("plan.requires", &why));
                 }
-            }
-        }
-    };
+};
     if !unknown_items::devices(&state, &chosen).await.is_empty() {
         return Err(name_unknown(&state, &chosen, Refused::declined(Decline::UnknownDevice)));
     }

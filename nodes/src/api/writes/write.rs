@@ -1,6 +1,6 @@
 //! The API's write path: proposes events, and converts their outcomes to responses.
 
-use super::levels::{all_know, require_known};
+use super::levels::require_known;
 use super::write_guard;
 use crate::api::ApiState;
 use crate::api::admin::takeover;
@@ -14,7 +14,7 @@ use axum::Json;
 use events::identity::key::PublicKey;
 use events::ids::LogIndex;
 use events::vocabulary::{
-    Event, RequestKeyed, WriteConditioned, WriteKeyed, WriteListed, WriteScoped, WriteSubject,
+    Event, WriteConditioned, WriteKeyed, WriteListed, WriteScoped, WriteSubject,
 };
 use nodes_api::{Base64, Done};
 use projector::{Outcome, Outcomes};
@@ -32,9 +32,6 @@ pub(in crate::api) async fn commit(
 }
 
 /// Commits one event, unless `subject` changed after the client read it.
-///
-/// While older members are running, the condition is ignored, because they ignore it too. This node cannot evaluate it
-/// alone: it would mistake the first attempt of a retried request for someone else's change.
 pub(in crate::api) async fn commit_unless_changed(
     state: &ApiState,
     key: Option<WriteKeyed>,
@@ -42,7 +39,6 @@ pub(in crate::api) async fn commit_unless_changed(
     event: Event,
 ) -> ApiResult<Done> {
     let condition = since.map(|unchanged_since| Event::from(WriteConditioned { subject, unchanged_since }));
-    let condition = condition.filter(|condition| all_know(state, condition.level()));
     let (index, outcomes) = propose(state, key, condition.into_iter().chain([event]).collect()).await?;
     done(index, outcomes.last().ok_or_else(no_outcome)?).map(Json)
 }
@@ -81,7 +77,7 @@ pub(in crate::api) async fn propose(
     mut events: Vec<Event>,
 ) -> Result<(LogIndex, Vec<Outcome>), Refused> {
     let is_keyed = key.is_some();
-    events.splice(..0, key.map(|key| head(state, key)));
+    events.splice(..0, key.map(Event::from));
     let Outcomes { mut index, events: mut outcomes, .. } = append(state, &events).await?;
     // So that the next read on this node shows this write.
     state.caught_up(index).await;
@@ -96,9 +92,11 @@ pub(in crate::api) async fn propose(
 pub(in crate::api) async fn append(state: &ApiState, events: &[Event]) -> Result<Outcomes, Refused> {
     takeover::require_writable(state, events)?;
     let leadership = authorize(state, events).await?;
-    let attribution = state.caller().map(Caller::attribution).filter(|event| all_know(state, event.level()));
+    // The takeover of a restored log comes before its feature level rises.
+    let is_known = |event: &Event| state.read(|projector| projector.has_level(event.level()));
+    let attribution = state.caller().map(Caller::attribution).filter(is_known);
     let keys =
-        events.iter().take_while(|event| matches!(event, Event::WriteKeyed(_) | Event::RequestKeyed(_)));
+        events.iter().take_while(|event| matches!(event, Event::WriteKeyed(_)));
     let (key, write) = events.split_at(keys.count());
     if state.write_request().is_some_and(|request| request.is_dry_run) {
         write.iter().try_for_each(|event| state.require_in_scope(event))?;
@@ -133,13 +131,6 @@ async fn authorize(state: &ApiState, events: &[Event]) -> Result<Leadership, Ref
         limit_reach(state, caller, events)?;
     }
     Ok(leadership)
-}
-
-/// The event that precedes a write with an idempotency key. Older members support only the variant with a short
-/// retention.
-fn head(state: &ApiState, key: WriteKeyed) -> Event {
-    let (older, event) = (RequestKeyed { key: key.key, content: key.bytes }, Event::from(key));
-    if all_know(state, event.level()) { event } else { older.into() }
 }
 
 /// Converts an outcome to the write's response.

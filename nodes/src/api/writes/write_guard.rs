@@ -21,7 +21,7 @@ use nodes_api::roles::Right;
 use nodes_api::{Refusal, RefusalCode};
 use projector::bulk_change::FEW;
 use projector::view::{Impact, is_harmful_undo};
-use projector::{Decline, Outcome, features};
+use projector::{Decline, Outcome, };
 use std::collections::BTreeSet;
 
 /// Returns the guard event that must precede `events`, if any. `events` excludes the idempotency key.
@@ -51,7 +51,7 @@ pub(in crate::api) fn check(state: &ApiState, events: &[Event]) -> Result<Option
     let only_gives = what.is_empty();
     // Without a list id, parts are grouped by their description, so a renewal among cancellations must not change the
     // description.
-    if (only_gives || list.is_some()) && state.read(|projector| projector.has_level(features::BULK_LISTS)) {
+    if only_gives || list.is_some() {
         what.extend(grants);
     }
     // A part of a list may have to await approval together with the other parts, even if it removes no service itself.
@@ -60,28 +60,19 @@ pub(in crate::api) fn check(state: &ApiState, events: &[Event]) -> Result<Option
         return stop_if_dry_run(state, &Impact::none()).map(|()| None);
     };
     let write = guarded(state, caller, events, Vec::from_iter(what).join(", "), first);
-    let (impact, has_level) = state.read(|projector| {
-        (projector.impact_of(&write, list, events), projector.has_level(features::BULK_CHANGES))
-    });
+    let impact = state.read(|projector| projector.impact_of(&write, list, events));
     stop_if_dry_run(state, &impact)?;
     if impact.count > FEW && (caller.is_person() || confirmed(state).is_some()) {
         require_number(state, &impact, 0)?;
-    }
-    if !has_level && impact.needs_second_person {
-        return Err(Refused::new(
-            RefusalCode::Unavailable,
-            format!("{}, and confirmation by a second approver requires feature level 11", impact.says),
-            "upgrade all members (`muster status` lists the older ones), then retry the request",
-        ));
     }
     // This node's state may be stale, so if the caller has a limit, the projector also counts writes that seem to
     // affect nothing.
     let is_part = || list.is_some() || state.read(|projector| projector.continues_large_change(&write));
     let is_counted = write.alone_max.is_some() && !only_gives;
-    Ok((has_level && (impact.total() > FEW || is_counted || is_part())).then_some(write))
+    Ok((impact.total() > FEW || is_counted || is_part()).then_some(write))
 }
 
-/// The id of the list that this request is a part of. Older members cannot record it. The tokens of several
+/// The id of the list that this request is a part of. The tokens of several
 /// resellers can count as the same author, so they could join each other's lists.
 pub(in crate::api) fn list(state: &ApiState) -> Option<&str> {
     state
@@ -90,7 +81,6 @@ pub(in crate::api) fn list(state: &ApiState) -> Option<&str> {
         .get()
         .map(String::as_str)
         .filter(|_| state.reseller().is_none())
-        .filter(|_| state.read(|projector| projector.has_level(features::BULK_LISTS)))
 }
 
 /// Makes the entries of this request one list, so that they await approval together. The client's list id takes

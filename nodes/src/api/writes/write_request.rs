@@ -100,8 +100,7 @@ fn in_query(query: &str) -> Result<bool, Refused> {
     Ok(is_dry_run)
 }
 
-/// Older nodes reject the body field but ignore the query parameter, so the field is the safe choice while any of them
-/// runs.
+/// Removes `dry_run` from the body, and returns its value.
 async fn take_from_body(request: Request) -> Result<(Request, bool), Refused> {
     let length = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     if length.is_none_or(|length: usize| length > SEARCHED_BYTES_MAX) {

@@ -200,10 +200,7 @@ impl LeakGuard<'_> {
             counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
             closed.lock().extend(counts.split_off(counts.len().min(LEAK_ENTRIES_MAX)));
             let entries = counts.into_iter().map(|(device, closed)| LeakCount { device, closed }).collect();
-            let event = Event::from(ConnectionsLeaked { entries });
-            if self.projector.read(|state| state.has_level(event.level())) {
-                let _lost = self.proposer.propose_alongside(&[event]).await;
-            }
+            let _lost = self.proposer.propose_alongside(&[ConnectionsLeaked { entries }.into()]).await;
         }
     }
 }

@@ -63,8 +63,7 @@ struct View {
     stamp: Timestamp,
     applied: LogIndex,
     known: Option<KnownDevice>,
-    /// `None` below the feature level that logs them.
-    key_sets: Option<KeyNumbers>,
+    key_sets: KeyNumbers,
 }
 
 struct KnownDevice {
@@ -127,9 +126,9 @@ impl Gates {
         let KnownDevice { slot, public_key, .. } = known;
         let offered = ReceivedActivation::parse(&received.payload).ok()?.header().offered();
         let may_be_forged =
-            key_sets.is_some_and(|sets| sets.stolen_through > 0) && received.terminal().is_none();
+            key_sets.stolen_through > 0 && received.terminal().is_none();
         let key_set = key_set_of(&received.payload)?;
-        let is_logged = key_sets.is_none_or(|sets| (sets.oldest..=sets.newest).contains(&key_set));
+        let is_logged = (key_sets.oldest..=key_sets.newest).contains(&key_set);
         if !is_logged || self.context.keyring.current().key_set(key_set).is_none() {
             if self.warns_at_millis <= self.context.now_millis() {
                 self.warns_at_millis = self.context.now_millis() + 60_000;
@@ -301,7 +300,7 @@ impl View {
             stamp: fold.stamp(),
             applied: fold.applied(),
             known,
-            key_sets: fold.has_level(projector::features::KEY_ROTATION).then(|| fold.key_rotation().key_sets),
+            key_sets: fold.key_rotation().key_sets,
         }
     }
 }

@@ -42,7 +42,7 @@ use events::vocabulary::shared::{ComponentKind, Suite};
 use events::vocabulary::{AbilitiesSeen, DeviceActivated, Event};
 use gates::Gates;
 use projector::outcome::{Grant, Outcome};
-use projector::{Projector, features};
+use projector::{Projector, };
 use std::sync::Arc;
 
 /// The maximum number of proposals for one message, if other requests take the epoch first.
@@ -129,16 +129,9 @@ impl ActivationWaiter {
             context.projector.read(|fold| logged_about(fold, &self.received, (self.slot, boot), *offered));
         let signed_ticket = body.is_signed_over(ticket);
         let says_something = abilities != 0 || signed_ticket;
-        let is_known = || {
-            context
-                .projector
-                .read(|fold| fold.policies().is_some() || fold.has_level(features::AGENT_EXTENSIONS))
-        };
-        let seen = (says_something && is_known())
+        let seen = says_something
             .then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
-        let pins = context
-            .projector
-            .read(|projector| pins_seen(projector, (device, boot), *offered, Default::default()));
+        let pins = pins_seen((device, boot), *offered, Default::default());
         key.into_iter().chain(seen).chain(pins).collect()
     }
 

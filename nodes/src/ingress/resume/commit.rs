@@ -22,7 +22,6 @@ use events::keyring::Purpose;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{AbilitiesSeen, Event, SessionResumed};
-use projector::features;
 use projector::outcome::{Grant, Outcome};
 use std::sync::Arc;
 
@@ -67,10 +66,9 @@ impl ResumeWaiter {
         context.projector.read(|fold| {
             let (abilities, key) = logged_about(fold, &self.received, (self.slot, boot), head.offered);
             let known = fold.device(self.slot).and_then(|device| device.epoch_view(head.from_epoch));
-            let is_news = (fold.policies().is_some() || fold.has_level(features::AGENT_EXTENSIONS))
-                && known.is_some_and(|known| known.abilities != abilities);
+            let is_news = known.is_some_and(|known| known.abilities != abilities);
             let seen = is_news.then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
-            let pins = pins_seen(fold, (device, boot), head.offered, self.trust);
+            let pins = pins_seen((device, boot), head.offered, self.trust);
             key.into_iter().chain(seen).chain(pins).collect()
         })
     }

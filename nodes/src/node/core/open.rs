@@ -120,7 +120,9 @@ impl Core {
         let webhook_readings = webhooks.readings();
         let (disk, dir) = (deps.disk.clone(), deps.config.data_directory.clone());
         let serving = watch::Sender::new(false);
-        let checkpoint_signer = Arc::new(checkpoint_signer(&deps, &recovered, &proposer, &serving)?);
+        let checkpoint_signer = Arc::new(checkpoint_signer(&deps, &recovered, &proposer, &serving));
+        let peers = deps.roster.peers().into_iter().map(|peer| peer.node);
+        let levels = Arc::new(MemberLevels::open(peers, disk.clone(), dir.join(LEVELS_FILE))?);
         let expiry = expiry(&deps, &recovered, &backfilling, (&raft, &checkpoint_signer))?;
         let archive_lock = expiry.archive_lock.clone();
         let lost_writes =
@@ -179,6 +181,7 @@ impl Core {
             disk_guard,
             automation: AutomationSwitch::default(),
             checkpoint_signer,
+            levels,
             keyring: deps.keyring,
             entropy: deps.entropy,
             serving,
@@ -441,16 +444,12 @@ fn checkpoint_signer(
     recovered: &RecoveredNode,
     proposer: &Proposer,
     serving: &watch::Sender<bool>,
-) -> Result<CheckpointSigner, NodeError> {
-    let peers = deps.roster.peers();
-    let file = deps.config.data_directory.join(LEVELS_FILE);
-    let levels = MemberLevels::open(peers.iter().map(|peer| peer.node), deps.disk.clone(), file)?;
-    Ok(CheckpointSigner {
+) -> CheckpointSigner {
+    CheckpointSigner {
         cluster: deps.config.cluster,
         keyring: deps.keyring.clone(),
         projector: recovered.projector.clone(),
         proposer: proposer.clone(),
-        levels: Arc::new(levels),
         serving: serving.subscribe(),
-    })
+    }
 }

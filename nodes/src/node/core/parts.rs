@@ -6,6 +6,7 @@ use crate::history::PastChanges;
 use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
 use crate::leader::home::LeadershipHold;
+use crate::leader::levels::MemberLevels;
 use crate::raft::older_disk::DiskGuard;
 use crate::webhooks::WebhookReadings;
 use nodes_storage::gaps::GapTracker;
@@ -40,6 +41,11 @@ impl Core {
     #[must_use]
     pub fn past_changes(&self) -> &PastChanges {
         &self.past_changes
+    }
+
+    #[must_use]
+    pub fn levels(&self) -> &Arc<MemberLevels> {
+        &self.levels
     }
 
     /// Signs checkpoints of the log.

@@ -193,19 +193,12 @@ impl DiskGuard {
     /// Sends this node's report to a member, and returns that of the member.
     pub(super) async fn exchange(&self, peer: &PeerAddress, own: Option<OnDisk>) -> Option<DiskReport> {
         let request = PeerRequest::Disks(self.report_for(peer.node, own));
-        match self.transport.call(peer, request, ASK_EVERY).await {
-            Ok(PeerReply::Disks(theirs)) => {
+        let Ok(PeerReply::Disks(theirs)) = self.transport.call(peer, request, ASK_EVERY).await else { return None };
                 if self.differs_from(peer.node) != Some(false) {
                     self.compare_history(peer).await;
                 }
                 self.hear(peer.node, &theirs);
-                return Some(theirs);
-            }
-            // A released version does not know the request.
-            Err(PeerError::Malformed { .. }) => drop(self.met.lock().insert(peer.node)),
-            Ok(_) | Err(_) => {}
-        }
-        None
+Some(theirs)
     }
 
     fn report_for(&self, member: NodeId, own: Option<OnDisk>) -> DiskReport {
@@ -323,7 +316,7 @@ impl PeerTransport for GuardedTransport {
             if matches!(reply, PeerReply::Refused(_)) {
                 self.0.differences.lock().remove(&to.node);
             }
-            // The member runs a released version, or its process was rolled back together with its disk.
+            // The member's process was rolled back together with its disk.
             if is_heartbeat
                 && matches!(reply, PeerReply::Append(AppendReply::Conflict))
                 && self.0.reverted.may_speak().is_some()

@@ -4,7 +4,7 @@
 use super::guard::{DiskGuard, DiskState};
 use crate::peers::message::Fingerprint;
 use crate::peers::watch::ASK_EVERY;
-use crate::peers::{PeerAddress, PeerError, PeerReply, PeerRequest};
+use crate::peers::{PeerAddress, PeerReply, PeerRequest};
 use events::ids::{LogIndex, NodeId};
 use events::log::record::EntryBody;
 use sha2::{Digest as _, Sha256};
@@ -45,8 +45,7 @@ impl DiskGuard {
             Ok(PeerReply::Fingerprint(Some(theirs))) => {
                 self.fingerprint(theirs.through).await.is_some_and(|own| own != theirs)
             }
-            // A released version does not know the request.
-            Ok(PeerReply::Fingerprint(None)) | Err(PeerError::Malformed { .. }) => false,
+            Ok(PeerReply::Fingerprint(None)) => false,
             Ok(_) | Err(_) => return,
         };
         if self.differences.lock().insert(peer.node, differs) != Some(true) && differs {

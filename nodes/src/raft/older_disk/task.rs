@@ -21,8 +21,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The first feature level that supports [`PeerRequest::Disks`].
-const LEVEL: u16 = 11;
 /// Sightings are written this often.
 const WRITE_EVERY: Duration = Duration::from_secs(5);
 /// A node that catches up checks this often whether it is done.
@@ -74,12 +72,7 @@ impl DiskTask {
     }
 
     async fn exchange_with_all(&self) -> Vec<DiskReport> {
-        let statuses = self.reports.borrow().clone();
-        let mut peers = self.guard.roster.peers();
-        peers.retain(|peer| {
-            let status = statuses.get(&peer.node).and_then(|report| report.status.as_ref());
-            status.is_none_or(|status| status.level >= LEVEL)
-        });
+        let peers = self.guard.roster.peers();
         let own = self.guard.synced(&self.raft);
         join_all(peers.iter().map(|peer| self.guard.exchange(peer, own)))
             .await

@@ -3,7 +3,7 @@
 use super::parts::table;
 use ops_present::output::or_dash;
 use ops_present::views::authorizers::{
-    USAGE_ONLY_NOTE, allowed, is_shadow, last_contact, refused, shadow_summary,
+    allowed, is_shadow, last_contact, refused, shadow_summary,
 };
 use maud::{Markup, html};
 use nodes_api::AuthorizerView;
@@ -28,10 +28,7 @@ pub(super) fn panel(authorizers: &[AuthorizerView]) -> Markup {
                 @for authorizer in authorizers {
                     @if let Some(summary) = shadow_summary(authorizer) { p { strong { (authorizer.name()) } " " (summary) "." } }
                 }
-                p.quiet {
-                    "Requests are counted since each authorizer started."
-                    @if authorizers.iter().any(|authorizer| authorizer.requests.is_none()) { " " (USAGE_ONLY_NOTE) }
-                }
+                p.quiet { "Requests are counted since each authorizer started." }
             }
         }
     }

@@ -12,24 +12,10 @@ use ops_present::output::name_of;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use maud::{Markup, html};
-use nodes_api::roles::Right;
 use nodes_api::{BulkChangeQuery, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::warnings;
 use projector::view::{BulkChangeStatus, BulkChangeStep, BulkChangeView, Impact};
-
-/// The user for whom the buttons of a change are rendered.
-pub(super) struct Reader<'a> {
-    pub(super) forms: Forms<'a>,
-    name: String,
-}
-
-impl<'a> Reader<'a> {
-    pub(super) fn of(console: &'a Console) -> Self {
-        let name = console.identity.lock().as_ref().map(|identity| identity.name.clone());
-        Reader { forms: Forms::of(console), name: name.unwrap_or_default() }
-    }
-}
 
 /// The confirmation page. `form` is the encoded original form, and the confirmation is posted to the same `path`.
 pub(crate) fn question(
@@ -64,11 +50,11 @@ pub(crate) fn question(
 pub(crate) async fn show(State(console): Shared, Path(id): Path<LogIndex>) -> Page {
     let change = console.api.get(endpoints::SHOW_LARGE_CHANGE.at(id)).await?;
     let labels = Labels::of(&console.api, change.impact.devices.iter().copied().collect()).await;
-    let main = screen(&change, &labels, &Reader::of(&console));
+    let main = screen(&change, &labels, &Forms::of(&console));
     Ok(page(&console, "/cases", &format!("Bulk change {id}"), &main))
 }
 
-fn screen(change: &BulkChangeView, labels: &Labels, reader: &Reader) -> Markup {
+fn screen(change: &BulkChangeView, labels: &Labels, forms: &Forms) -> Markup {
     let step = |name: &str, BulkChangeStep { by, reason, at }: &BulkChangeStep| {
         html! { dt { (name) } dd { (time(*at)) " by " strong { (by) } ": " (reason) } }
     };
@@ -90,7 +76,7 @@ fn screen(change: &BulkChangeView, labels: &Labels, reader: &Reader) -> Markup {
                     }
                     @if let Some(until) = change.waits_until { dt { "Expires" } dd { (time(until)) } }
                 }
-                (buttons(change, reader))
+                (buttons(change, forms))
             }
             @if let Some(rules) = &change.rules { section.panel { h2 { "Rules" } pre { (rules) } } }
             @if !impact.devices.is_empty() {
@@ -111,7 +97,7 @@ pub(super) async fn read(api: &Api, only_current: bool, limit: usize) -> Vec<Bul
 }
 
 /// The changes that are pending or can be undone, each with its buttons.
-pub(super) fn current(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) -> Markup {
+pub(super) fn current(changes: &[BulkChangeView], forms: &Forms, now: Timestamp) -> Markup {
     html! {
         @if !changes.is_empty() {
             ul.troubles aria-label="Bulk changes" {
@@ -119,7 +105,7 @@ pub(super) fn current(changes: &[BulkChangeView], reader: &Reader, now: Timestam
                     li.warn[change.waits_until.is_some() || !change.impact.takes_service()] {
                         strong { (link(change, &says(change))) } " " (standing(change))
                         p { (change.what) ", " (since(change.asked.at, now)) " by " (change.asked.by) ": " (change.asked.reason) }
-                        @if change.rules.is_none() { (buttons(change, reader)) }
+                        @if change.rules.is_none() { (buttons(change, forms)) }
                     }
                 }
             }
@@ -127,7 +113,7 @@ pub(super) fn current(changes: &[BulkChangeView], reader: &Reader, now: Timestam
     }
 }
 
-pub(super) fn list(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) -> Markup {
+pub(super) fn list(changes: &[BulkChangeView], forms: &Forms, now: Timestamp) -> Markup {
     let row = |change: &BulkChangeView| {
         html! {
             tr {
@@ -136,7 +122,7 @@ pub(super) fn list(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) 
                 td { (standing(change)) }
                 td.free.minor { (change.asked.by) ": " (change.asked.reason) }
                 td {
-                    @let undo = buttons(change, reader);
+                    @let undo = buttons(change, forms);
                     @if change.can_be_undone && !undo.0.is_empty() { details { summary { "Undo" } (undo) } }
                 }
             }
@@ -161,21 +147,14 @@ pub(super) fn says(change: &BulkChangeView) -> String {
     }
 }
 
-fn buttons(change: &BulkChangeView, reader: &Reader) -> Markup {
-    let waits = change.waits_until.is_some();
-    let has_right = Right::named(&change.right).is_some_and(|right| reader.forms.may(right));
-    // Nodes of earlier versions do not list the actions.
-    let may = |action: &str, guess: bool| {
-        change.actions.as_ref().map_or(has_right && guess, |all| all.iter().any(|it| it == action))
-    };
-    let is_own = reader.name.eq_ignore_ascii_case(&change.author);
-    let [reject, confirm, undo] =
-        [may("reject", waits), may("confirm", waits && !is_own), may("undo", change.can_be_undone)];
+fn buttons(change: &BulkChangeView, forms: &Forms) -> Markup {
+    let may = |action: &str| change.actions.iter().flatten().any(|it| it == action);
+    let [reject, confirm, undo] = ["reject", "confirm", "undo"].map(may);
     let id = format!("large-change-{}", change.id);
     html! {
         @if reject || undo {
             form method="post" action={ "/large-change/" (change.id) } {
-                (reader.forms.fields(&id).reason())
+                (forms.fields(&id).reason())
                 @if confirm { (no_default_button()) }
                 @if reject { button.plain name="do" value="reject" { "Reject" } }
                 @if confirm { button.plain.danger name="do" value="confirm" { "Confirm" } }

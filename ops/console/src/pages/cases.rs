@@ -1,6 +1,6 @@
 //! The Cases page: a table of pending decisions by rule, the complete lists of one rule or one status, and decided cases.
 
-use super::bulk_change::{self, Reader};
+use super::bulk_change;
 use super::case_lists::Lists;
 use super::case_rows::{COLUMNS, List, Row, case_link, labels_of, rows_of, total};
 use super::flag_groups::{group_form, stopped_badge};
@@ -170,7 +170,7 @@ async fn by_rule(console: &Console, titles: &RuleTitles, now: Timestamp) -> Resu
                 }
             }
         }
-        (bulk_change::current(&changes, &Reader::of(console), now))
+        (bulk_change::current(&changes, &Forms::of(console), now))
         @if !rules.is_empty() {
             section.panel.cases { div.wide { table.list.byrule {
                 thead { tr { @for column in COLUMNS { th.minor[column.ends_with(".minor")] { (column.trim_end_matches(".minor")) } } } }
@@ -224,7 +224,6 @@ async fn lists(console: &Console, filter: &Filter, titles: &RuleTitles, now: Tim
     let (mut groups, mut common) = (Vec::new(), html! {});
     if !filter.rule.is_empty() {
         let query = FlagGroupQuery { rule: Some(filter.rule.clone()), only_stopped: None };
-        // Older nodes have no groups.
         groups.extend(api.get(endpoints::LIST_FLAG_GROUPS.with(&query)).await.ok());
         common = in_common::panel(api, &pending).await;
     }

@@ -1,6 +1,7 @@
 //! Lists automated and manual commands, newest first, and whether the devices carried them out.
 
-use super::bulk_change::{self, Reader};
+use super::forms::Forms;
+use super::bulk_change;
 use super::cases::tabs;
 use super::labels::Labels;
 use super::parts::{address, cause, settlement, since, table, words};
@@ -40,7 +41,7 @@ pub(crate) async fn show(
     let orders = console.api.get(endpoints::OPERATIONS.with(&query)).await?;
     let labels = Labels::of(&console.api, orders.operations.iter().map(|order| order.device).collect()).await;
     let now = ops_present::times::now();
-    let changes = bulk_change::list(&changes, &Reader::of(&console), now);
+    let changes = bulk_change::list(&changes, &Forms::of(&console), now);
     Ok(page(&console, "/cases", "Commands", &screen(&changes, &orders, &labels, now)))
 }
 

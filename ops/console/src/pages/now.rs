@@ -1,7 +1,7 @@
 //! The overview page: the state of the service, then what needs a decision, then details. Each count links to its list.
 
 use super::attacks::{self, Attack};
-use super::bulk_change::{self, Reader};
+use super::bulk_change;
 use super::chart::{chart, share};
 use super::forms::{Forms, no_default_button};
 use super::icons::icon;
@@ -32,7 +32,7 @@ pub(crate) async fn show(State(console): Shared) -> Page {
     let attacks = attacks::read(&console.api, &now.flags_by_rule, &stopped, now.log_time).await;
     let changes = most_urgent(bulk_change::read(&console.api, true, CHANGES_READ).await);
     let headline = service_state::headline(&now);
-    let main = screen(&now, &headline, &attacks, &stopped.groups, &changes, &Reader::of(&console));
+    let main = screen(&now, &headline, &attacks, &stopped.groups, &changes, &Forms::of(&console));
     Ok(page(&console, "/", &headline, &main))
 }
 
@@ -42,7 +42,7 @@ fn screen(
     attacks: &[Attack],
     stopped: &[FlagGroup],
     changes: &[BulkChangeView],
-    reader: &Reader,
+    forms: &Forms,
 ) -> Markup {
     let (pending, applied): (Vec<_>, Vec<_>) =
         changes.iter().cloned().partition(|it| it.waits_until.is_some());
@@ -59,11 +59,11 @@ fn screen(
                 (silent(now))
                 (flags(now, attacks, stopped))
             }
-            (bulk_change::list(&applied, reader, now.log_time))
+            (bulk_change::list(&applied, forms, now.log_time))
             section.charts aria-label="Charts" { @for series in series::of(&now.charts) { (chart(&series)) } }
             (nodes(now))
             (authorizers::panel(&now.authorizers))
-            (automation(now, &reader.forms))
+            (automation(now, &forms))
         }
     }
 }

@@ -29,7 +29,7 @@ pub(crate) async fn show(State(console): Shared) -> Page {
         pages::all(&console.api, endpoints::DEVICE_GROUPS.with(&only_counted))
     );
     let (updates, orders) = (updates?, orders?);
-    // Nodes of an earlier version have no groups.
+    // Some roles may not list groups.
     let groups = groups.unwrap_or_default();
     let labels = Labels::of(&console.api, orders.operations.iter().map(|order| order.device).collect()).await;
     let now = ops_present::times::now();

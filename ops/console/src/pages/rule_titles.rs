@@ -17,7 +17,6 @@ impl RuleTitles {
     }
 
     pub(super) fn of(known: &ScenariosInForce) -> Self {
-        // Nodes of earlier versions send no titles.
         let titled = known.scenarios.iter().filter(|rule| !rule.title.is_empty());
         RuleTitles(
             titled.map(|rule| (rule.name.clone(), (rule.title.clone(), rule.summary.clone()))).collect(),

@@ -63,7 +63,7 @@ pub(crate) async fn show(State(console): Shared, Query(selection): Query<Selecti
         }
     }
     let plans = match console.may(endpoints::ISSUE_CODES.right()) {
-        // Older nodes have no catalog.
+        // Some roles may not read the catalog.
         true => {
             catch_refusal(console.api.get(endpoints::LIST_PLANS).await)?.ok().map(|catalog| catalog.plans)
         }

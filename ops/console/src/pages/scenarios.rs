@@ -67,7 +67,7 @@ pub(crate) async fn show(State(console): Shared) -> Page {
     } else {
         built_in(&charts)
     };
-    // Nodes of an earlier version have no policies.
+    // Some roles may not read policies.
     let main = html! { (main) @if let Ok(reactions) = &reactions { (policies(reactions, &RuleTitles::of(&known))) } };
     Ok(page(&console, "/scenarios", "Detection rules", &main))
 }

@@ -48,7 +48,7 @@ fn requests(now: &Overview) -> Markup {
                 p.quiet { "Authorizers check the requests to your service. Once one runs, this chart shows what it serves and refuses." }
             } @else {
                 h2 { "No request counts for the last hour" }
-                p.quiet { "The " a href="#authorizers" { "authorizers" } " are silent, or they or the nodes run an older version." }
+                p.quiet { "The " a href="#authorizers" { "authorizers" } " are silent." }
             }
         }
     }

@@ -24,7 +24,7 @@ pub(super) async fn source(console: &Console, name: Option<&str>, now: Timestamp
         return html! {};
     };
     let api = &console.api;
-    // Nodes of an earlier version, and some roles, do not list bans.
+    // Some roles may not list bans.
     let of_bans = BanQuery { source: Some(source.clone()), ..Default::default() };
     let of_flags = FlagQuery { source: Some(source.clone()), open: Some(true), ..Default::default() };
     let (bans, flags) =

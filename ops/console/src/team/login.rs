@@ -16,7 +16,7 @@ use axum::routing::{get, post};
 use ops_present::exit_code::code_of;
 use data_encoding::BASE64URL_NOPAD;
 use events::text::bare;
-use nodes_api::{AccountLogin, AccountName, Person, RefusalCode, endpoints};
+use nodes_api::{AccountLogin, Person, RefusalCode, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, refusal_of};
 use nodes_client::random::random_text;
@@ -106,13 +106,9 @@ async fn from_provider(State(team): Shared, headers: HeaderMap, query: RawQuery)
     (AppendHeaders([(SET_COOKIE, cookie(&name, "", Some(0)))]), answer).into_response()
 }
 
-/// The name under which this account logged in first. Before feature level 12, the cluster records none.
+/// The name under which this account logged in first.
 async fn first_name(service: &Api, account: String, name: String) -> Result<String> {
-    match service.post(endpoints::NAME_ACCOUNT, &AccountLogin { account, name: name.clone() }).await {
-        Ok(AccountName { name }) => Ok(name),
-        Err(error) if refusal_of(&error) == Some(RefusalCode::NotFound) => Ok(name),
-        Err(error) => Err(error),
-    }
+    Ok(service.post(endpoints::NAME_ACCOUNT, &AccountLogin { account, name }).await?.name)
 }
 
 async fn log_out(State(team): Shared, headers: HeaderMap) -> Response {

@@ -119,8 +119,7 @@ impl Team {
     }
 }
 
-/// Checks that the context has the role `console`. Older nodes ignore the forwarded user, so with any other role, every
-/// user would get that role on those nodes.
+/// Checks that the context has the role `console`. Only that role can act for a user.
 async fn check_service(service: &Api) -> Result<()> {
     let what_to_do =
         "OpenID Connect login requires a context with the role console, and nodes of this version";

@@ -14,7 +14,6 @@ use nodes_api::{
 };
 use nodes_client::exit::{REFUSED, coded, refusal_of, usage};
 use nodes_client::stderr::say;
-use projector::features::OBSERVED_UPDATES;
 use projector::view::{DeviceSummary, LicenseDetails};
 
 const REASON: &str = "added with `muster device add`";
@@ -147,9 +146,6 @@ impl Enrollment {
 
     /// Returns what happens to its updates.
     pub(super) fn mark_reinstalled(&self, device: DeviceId) -> Result<&'static str> {
-        if self.runtime.block_on(self.api.get(endpoints::STATUS))?.level_in_force < Some(OBSERVED_UPDATES) {
-            return Ok("Below feature level 15, it gets the same update only from a new rollout");
-        }
         let request = SwitchUpdate { by: self.author(), reason: REASON.to_owned() };
         self.runtime.block_on(self.api.post(endpoints::MARK_REINSTALLED.at(device), &request))?;
         Ok("It gets the update of the active rollout again, but none of an earlier one")

@@ -11,7 +11,7 @@ use events::ids::RolloutId;
 use events::time::Timestamp;
 use protocol::update::{SignedOffer, UpdateScope};
 use events::vocabulary::update::RolloutRules;
-use nodes_api::{Base64, CreateUpdate, UpdateDone, endpoints};
+use nodes_api::{Base64, CreateUpdate, PlanUpdate, UpdateDone, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded, in_words, usage};
 use phases::{Phases, parse_phases};
@@ -26,6 +26,16 @@ pub const SUCCESS_PERMILLE: u16 = 800;
 pub const FAILURE_PERMILLE: u16 = 50;
 pub const SAMPLE_MIN: u32 = 20;
 pub const PER_MINUTE_MAX: u32 = 1_000;
+/// The default minimum time for which the canaries have the offer before the rest of the fleet.
+pub const FIRST_SECONDS: u32 = 86_400;
+
+/// Gives a plan with canaries its canary phase. Returns `None` for a plan that restricts nothing.
+#[must_use]
+pub fn complete_plan(plan: PlanUpdate, first_seconds: u32) -> Option<PlanUpdate> {
+    let has_canaries = !plan.first_devices.is_empty() || plan.first_group.is_some();
+    let plan = PlanUpdate { first_seconds: if has_canaries { first_seconds } else { 0 }, ..plan };
+    (plan != PlanUpdate::default()).then_some(plan)
+}
 
 /// A signed offer, and the public key that verifies it.
 pub struct SignedFiles {

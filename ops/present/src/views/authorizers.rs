@@ -5,11 +5,7 @@ use nodes_api::{AuthorizerView, RequestMinute, Status};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Explains a row without a mode and counts.
-pub const USAGE_ONLY_NOTE: &str =
-    "Authorizers before version 0.3.0 do not report their mode or request counts.";
-
-/// The most complete of the nodes' lists. They differ while a node is isolated, has just started, or is not upgraded.
+/// The most complete of the nodes' lists. They differ while a node is isolated, or has just started.
 #[must_use]
 pub fn most_complete(statuses: &[&Status]) -> Vec<AuthorizerView> {
     let best = statuses.iter().filter(|status| !status.authorizers.is_empty()).max_by_key(|status| {
@@ -86,9 +82,6 @@ pub fn human_authorizers(authorizers: &[AuthorizerView]) -> String {
             or_dash(authorizer.version.as_ref()),
         ]);
         notes.extend(shadow_summary(authorizer).map(|summary| format!("{} {summary}\n", authorizer.name())));
-    }
-    if authorizers.iter().any(|authorizer| authorizer.requests.is_none()) {
-        notes.extend([USAGE_ONLY_NOTE, "\n"]);
     }
     format!("\n{table}{notes}\n")
 }

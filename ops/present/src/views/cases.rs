@@ -58,7 +58,7 @@ impl Selection<'_> {
     }
 }
 
-/// The rules that are shown as one item each. Older nodes have none.
+/// The rules that are shown as one item each. A user who may not read them gets none.
 pub async fn flag_groups(api: &Api, only_stopped: bool) -> Result<FlagGroups> {
     let query = FlagGroupQuery { rule: None, only_stopped: Some(only_stopped) };
     Ok(catch_refusal(api.get(endpoints::LIST_FLAG_GROUPS.with(&query)).await)?.unwrap_or_default())
@@ -97,6 +97,17 @@ pub fn left_undecided(decided: &DecidedFlagGroup) -> Option<String> {
             joined(cases, ", ")
         )
     })
+}
+
+/// The cases of a rule that stay in force after its flags are reversed together, because they were upheld earlier.
+pub async fn still_upheld(api: &Api, rule: &str) -> Result<Vec<CaseView>> {
+    let query = Selection { rule, except_groups: "" }.open_flags();
+    let flags = pages::all(api, endpoints::FLAGS.with(&query)).await?;
+    let flags = BTreeSet::from_iter(flags.iter().map(|flag| flag.id));
+    let open = CaseQuery { open: Some(true), ..Default::default() };
+    let mut cases = pages::all(api, endpoints::CASES.with(&open)).await?;
+    cases.retain(|case| case.confirmed && case.step.is_some() && flags.contains(&case.flag));
+    Ok(cases)
 }
 
 /// Everything that needs a decision. A flag with a case or a held step is not listed again among the flags.
@@ -177,7 +188,7 @@ pub struct Listed<T> {
     pub is_partial: bool,
 }
 
-/// Returns no items if the node is too old to have the list, or the user may not read it.
+/// Returns no items if the user may not read the list.
 pub async fn read_list<P: pages::Page>(api: &Api, list: impl Address<NoBody, P>) -> Result<Listed<P::Item>> {
     let began = Instant::now();
     let mut items = Vec::new();

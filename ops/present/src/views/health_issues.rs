@@ -5,9 +5,8 @@ use super::leader::{agreed_leader, voters};
 use super::regions::{RegionStatus, by_region};
 use crate::exit_code::code_of;
 use anyhow::Result;
-use nodes::api::troubles_in;
 use nodes_api::health_issues::{self, Finding, Severity, position};
-use nodes_api::{DigestAt, HealthIssueView, NatsView, Role, Status, endpoints};
+use nodes_api::{DigestAt, HealthIssueView, Role, Status, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, REFUSED, UNREACHABLE, in_words, refusal_of};
 use serde::Serialize;
@@ -112,7 +111,7 @@ impl Survey {
         found.extend(self.between_nodes().into_iter().map(Into::into));
         let has_no_leader = found.iter().any(|one| one.trouble.code == health_issues::NO_LEADER.code);
         for status in self.answered() {
-            for mut trouble in reported_by(status) {
+            for mut trouble in status.troubles.clone() {
                 let is_said = has_no_leader && trouble.code == health_issues::NO_LEADER.code;
                 if is_said || (trouble.of_cluster && Some(status.node) != newest) {
                     continue;
@@ -146,7 +145,7 @@ impl Survey {
     fn limit_of_unready(&self) -> Severity {
         let answered = self.answered();
         let worst = |status: &&Status| {
-            let unready = reported_by(status).into_iter().filter(|trouble| trouble.not_ready.is_some());
+            let unready = status.troubles.iter().filter(|trouble| trouble.not_ready.is_some());
             unready.map(|trouble| trouble.severity).max().unwrap_or(Severity::Warning)
         };
         let was_asked = |id| answered.iter().any(|status| status.node == id);
@@ -223,14 +222,12 @@ impl Survey {
         })
     }
 
-    /// The node names, grouped by their webhook receivers. Older nodes do not report receivers.
+    /// The node names, grouped by their webhook receivers.
     #[must_use]
     pub fn by_receivers(&self) -> Vec<String> {
         let mut alike: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
         for status in self.answered() {
-            if let Some(receivers) = status.webhook_receivers {
-                alike.entry(receivers).or_default().push(&status.name);
-            }
+            alike.entry(status.webhook_receivers).or_default().push(&status.name);
         }
         alike.values().map(|names| names.join(", ")).collect()
     }
@@ -240,17 +237,10 @@ impl Survey {
 fn was_removed(node: &Status, newest: &Status) -> bool {
     let is_member = |id| newest.members.iter().any(|member| member.id == id);
     node.last_log.is_some()
-        && reported_by(node).iter().all(|issue| issue.code != health_issues::RESTORE_WAITS.code)
+        && node.troubles.iter().all(|issue| issue.code != health_issues::RESTORE_WAITS.code)
         && node.node != newest.node
         && !is_member(node.node)
         && node.members.iter().any(|member| is_member(member.id))
-}
-
-fn reported_by(status: &Status) -> Vec<HealthIssueView> {
-    status.troubles.clone().unwrap_or_else(|| {
-        let nats = status.nats.as_ref().and_then(NatsView::trouble);
-        troubles_in(status).into_iter().chain(nats).map(Into::into).collect()
-    })
 }
 
 /// The TLS library's errors are available only as text.

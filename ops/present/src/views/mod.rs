@@ -8,6 +8,7 @@
 
 pub mod authorizers;
 pub mod cases;
+pub mod erasure;
 pub mod health_issues;
 pub mod holders;
 pub mod leader;

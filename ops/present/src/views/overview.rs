@@ -1,7 +1,6 @@
 //! The state of the fleet and its cluster, with problems and what to do about them.
 
 use super::health_issues::{ClusterHealthIssue, Survey};
-use super::series::HOUR_MILLIS;
 use super::{authorizers, cases};
 use crate::output::{joined, thousands};
 use anyhow::Result;
@@ -13,7 +12,7 @@ use nodes_api::{AuthorizerView, RequestMinute, Role, Status, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, refused};
 use projector::PartView;
-use projector::view::{BreakerView, ChartBar, Charts, RuleBreakerView};
+use projector::view::{BreakerView, Charts, RuleBreakerView};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -85,7 +84,7 @@ impl OverviewReader {
             return Err(refused(UNREACHABLE, None, joined(survey.troubles(), "\n")));
         };
         self.measure(newest);
-        // Older nodes have no charts, but the rest of the overview can still be shown.
+        // A node that serves only its status still has an overview.
         let (charts, undecided) = (charts.unwrap_or_default(), undecided.unwrap_or_default());
         let mut now = now_of(newest, &survey, charts, undecided, self.rate);
         now.troubles.extend(self.api.old_state().map(|old| OLD_STATE.because(old.to_string()).into()));
@@ -126,7 +125,7 @@ fn now_of(
         devices: counts.burned,
         legitimacy: counts.legitimacy.clone(),
         heartbeats: counts.heartbeats,
-        heartbeats_per_second: heartbeats_per_second.or_else(|| of_one_reading(newest, &charts)),
+        heartbeats_per_second: heartbeats_per_second.or_else(|| of_one_reading(newest)),
         silent: charts.silent.clone(),
         flags: counts.flags.clone(),
         flags_by_rule: counts.named_flags(),
@@ -157,22 +156,10 @@ fn nodes(newest: &Status, answered: &[&Status]) -> Vec<NodeState> {
     members.collect()
 }
 
-/// The rate that the node measured. For older nodes, it is derived from their charts.
-fn of_one_reading(status: &Status, charts: &Charts) -> Option<f64> {
-    let Some(recent) = status.recent_heartbeats else { return of_the_hour(charts, status.stamp) };
+/// The rate that the node measured.
+fn of_one_reading(status: &Status) -> Option<f64> {
+    let recent = status.recent_heartbeats;
     (recent.within_millis >= RATE_OVER_MILLIS_MIN).then(|| per_second(recent.count, recent.within_millis))
-}
-
-/// The mean rate in the current hour, or in the previous hour if the current one has just begun.
-fn of_the_hour(charts: &Charts, now: Timestamp) -> Option<f64> {
-    let mut hours = charts.hours.iter().rev();
-    let present = hours.next()?;
-    let count = |hour: &ChartBar| hour.regions.values().map(|region| region.heartbeats).sum();
-    match (now.millis_since(present.began), hours.next()) {
-        (0..60_000, Some(last)) => Some(per_second(count(last), HOUR_MILLIS)),
-        (0, None) => None,
-        (millis, _) => Some(per_second(count(present), millis)),
-    }
 }
 
 impl Overview {

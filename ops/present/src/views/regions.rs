@@ -46,7 +46,7 @@ pub(super) fn by_region(answered: &[&Status], leader: Option<u64>) -> Vec<Region
         let others = members.iter().filter(|member| member.region != region);
         let others = others.filter(votes).filter(is_well).count();
         let has_nats = |member: &&&MemberView| {
-            let nats = reached.get(&member.id).and_then(|status| status.nats.as_ref());
+            let nats = reached.get(&member.id).map(|status| &status.nats);
             nats.is_some_and(|nats| nats.connected && !nats.is_far)
         };
         let leads = leader.is_some_and(|leader| own.iter().any(|member| member.id == leader));

@@ -58,7 +58,7 @@ const STATUS_WITHIN: Duration = Duration::from_secs(2);
 
 /// The cluster's heartbeat interval, or `None` if the caller may not read it, or no node responds in time.
 pub async fn heartbeat_millis(api: &Api) -> Option<u32> {
-    timeout(STATUS_WITHIN, api.get(endpoints::STATUS)).await.ok()?.ok()?.heartbeat_ms
+    Some(timeout(STATUS_WITHIN, api.get(endpoints::STATUS)).await.ok()?.ok()?.heartbeat_ms)
 }
 
 /// Refuses a lease with which license tokens would expire before a terminal can renew them. An unknown heartbeat

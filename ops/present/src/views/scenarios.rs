@@ -40,7 +40,7 @@ pub fn shown_status(rule: &ScenarioStanding) -> &'static str {
     if rule.missing_facts.is_empty() { rule.status.as_str() } else { "inactive" }
 }
 
-/// Older nodes have no adopted scenarios.
+/// A user who may not read the rules gets none.
 pub async fn in_force(api: &Api) -> Result<ScenariosInForce> {
     let none =
         ScenariosInForce { adopted: None, scenarios: Vec::new(), proven: Vec::new(), allowed: Vec::new() };

@@ -9,7 +9,7 @@ use nodes_api::{
     FoundBy, FoundLicense, FoundNetwork, RefusalCode, SearchAnswer, SearchQuery, SearchResult, endpoints,
 };
 use nodes_client::Api;
-use nodes_client::exit::{is_unsupported, refusal_of};
+use nodes_client::exit::{refusal_of};
 use projector::view::{DeviceSummary, Service};
 use std::time::Duration;
 
@@ -38,8 +38,8 @@ pub async fn search_with_invoices(api: &Api, words: &str) -> Result<SearchAnswer
                 licenses.retain(|license| !answer.licenses.contains(license));
                 answer.licenses.extend(licenses);
             }
-            // Older nodes lack the parameter or the route, and the token role `support` may not list licenses.
-            Err(error) if is_unsupported(&error) || refusal_of(&error) == Some(RefusalCode::Forbidden) => {}
+            // The token role `support` may not list licenses.
+            Err(error) if refusal_of(&error) == Some(RefusalCode::Forbidden) => {}
             Err(error) => return Err(error),
         }
     }

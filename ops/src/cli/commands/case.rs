@@ -11,13 +11,13 @@ use clap::{Args, Subcommand};
 use ops_present::listing::{Listing, pages};
 use ops_present::moment::Moment;
 use ops_present::output::{Column, agrees, counted, joined, or_dash};
-use ops_present::views::cases::{Selection, group_contents, left_undecided};
+use ops_present::views::cases::{Selection, group_contents, left_undecided, still_upheld};
 use events::case_number::CaseNumber;
 use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
-use nodes_api::{
+use nodes_api::{CASES_MAX, 
     CaseDetail, CaseQuery, DecideCases, DecideFlagGroup, DecidedCases, DecidedFlagGroup, DeviceQuery,
     FlagGroupQuery, Policies, endpoints,
 };
@@ -27,8 +27,6 @@ use projector::view::{FlagGroup, FlagGroups, FlagSubject};
 use projector::{CaseStatus, CaseView};
 use std::collections::BTreeSet;
 
-/// Cases per request.
-const CASES_AT_ONCE: usize = 1_000;
 
 #[derive(Subcommand)]
 pub(crate) enum CaseCommand {
@@ -235,7 +233,7 @@ async fn decide(global: &Global, arguments: DecideArguments) -> Result<()> {
         decided.cases.extend(api.post(endpoints::DECIDE_CASES, &request).await?.cases);
         Ok(())
     };
-    send_in_parts(global, (cases.len(), "case"), cases.chunks(CASES_AT_ONCE), send).await?;
+    send_in_parts(global, (cases.len(), "case"), cases.chunks(CASES_MAX), send).await?;
     global.print(&decided, |decided| human_decided(decided, decision, by_condition))?;
     let refused = decided.cases.iter().filter(|case| case.done.is_none()).count();
     fail_if_refused(refused, cases.len(), "case")
@@ -273,28 +271,21 @@ async fn decide_rule(global: &Global, rule: String, arguments: DecideArguments) 
         false => format!("{decision} {}, at log index {index}", contents(group)),
     })?;
     let left = match left_undecided(&decided) {
-        None if reverse => still_upheld(&api, &request.rule).await?,
+        None if reverse => reinstatement_advice(&still_upheld(&api, &request.rule).await?),
         left => left,
     };
     left.map_or(Ok(()), |why| Err(answered(REFUSED, why)))
 }
 
-/// A reversal keeps earlier decisions. Returns how to end those of this rule that are still in force.
-async fn still_upheld(api: &Api, rule: &str) -> Result<Option<String>> {
-    let query = Selection { rule, except_groups: "" }.open_flags();
-    let flags = pages::all(api, endpoints::FLAGS.with(&query)).await?;
-    let flags = BTreeSet::from_iter(flags.iter().map(|flag| flag.id));
-    let mut cases =
-        pages::all(api, endpoints::CASES.with(&CaseQuery { open: Some(true), ..Default::default() })).await?;
-    cases.retain(|case| case.confirmed && case.step.is_some() && flags.contains(&case.flag));
-    Ok((!cases.is_empty()).then(|| {
+fn reinstatement_advice(upheld: &[CaseView]) -> Option<String> {
+    (!upheld.is_empty()).then(|| {
         format!(
             "an earlier decision keeps {} in force. To restore service, pass these devices to `muster device \
              reinstate --list FILE`:\n{}",
-            counted(cases.len(), "case"),
-            joined(cases.iter().filter_map(|case| case.device), "\n")
+            counted(upheld.len(), "case"),
+            joined(upheld.iter().filter_map(|case| case.device), "\n")
         )
-    }))
+    })
 }
 
 /// One line per case that was given by number. For cases selected by filters, only rejected ones get a line.

@@ -6,7 +6,8 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::time_text::when;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_present::output::{counted, joined, shell_word};
+use ops_present::output::joined;
+use ops_present::views::erasure::erasure_warnings;
 use events::span::in_words;
 use nodes_api::{CustomerErasure, EraseCustomer, RetentionStatus, endpoints};
 use nodes_client::confirmation::Confirmation;
@@ -56,8 +57,6 @@ fn files_text(erasure: &CustomerErasure, retention: &RetentionStatus) -> String 
     let until = match (erasure.files_expire_at, age) {
         (Some(time), _) => format!("until {}", when(time)),
         (None, None) => "until you turn expiry on with `muster retention set`".to_owned(),
-        // Older nodes do not send the time.
-        (None, Some(age)) if retention.holds.is_empty() => format!("for about {}", in_words(age)),
         (None, Some(age)) => format!(
             "for about {}, and until these holds are released: {}",
             in_words(age),
@@ -70,19 +69,6 @@ fn files_text(erasure: &CustomerErasure, retention: &RetentionStatus) -> String 
 fn records_text(records: &CustomerRecords) -> String {
     let licenses = records.licenses.iter().map(ToString::to_string);
     let devices = records.devices.union(&records.licensed_devices).map(ToString::to_string);
-    let mut text =
-        format!("This erases the personal data of:\n  {}", joined(licenses.chain(devices), "\n  "));
-    if records.paid_licenses > 0 {
-        let paid = counted(records.paid_licenses, "license");
-        text += &format!(
-            "\nwarning: service continues for {paid}, but nobody can look it up by name or reference any more"
-        );
-    }
-    for reference in &records.shared_references {
-        text += &format!(
-            "\nwarning: other codes keep the reference {}; erase it too if it is personal",
-            shell_word(reference)
-        );
-    }
-    text
+    let warnings = erasure_warnings(records).into_iter().map(|warning| format!("\nwarning: {warning}"));
+    format!("This erases the personal data of:\n  {}{}", joined(licenses.chain(devices), "\n  "), joined(warnings, ""))
 }

@@ -203,7 +203,7 @@ fn human_recovery(reached: &[&Status]) -> String {
         .min()
         .map(|(age, name)| format!("last backup: {} ago ({name})\n", events::span::in_words(age)));
     // While a restore waits, members that were not restored still report the previous one.
-    let mut issues = reached.iter().flat_map(|status| status.troubles.iter().flatten());
+    let mut issues = reached.iter().flat_map(|status| status.troubles.iter());
     let is_waiting =
         issues.any(|issue| [RESTORE_WAITS.code, PREDECESSOR_RUNNING.code].contains(&issue.code.as_str()));
     let newest = reached.iter().filter(|_| !is_waiting).max_by_key(|status| status.applied);
@@ -222,23 +222,13 @@ fn human_recovery(reached: &[&Status]) -> String {
 
 /// Describes the upgrade in progress, if any.
 fn human_upgrade(reached: &[&Status]) -> String {
-    let upgraded = reached.iter().filter(|status| status.level.is_some());
-    let Some(newest) = upgraded.max_by_key(|status| status.applied) else { return String::new() };
-    let mut text = String::new();
-    if let Some((level, in_force)) =
-        newest.level.zip(newest.level_in_force).filter(|(level, in_force)| level > in_force)
-    {
-        let older: Vec<&str> = reached
-            .iter()
-            .filter(|status| status.level < Some(level))
-            .map(|status| status.name.as_str())
-            .collect();
-        let older = if older.is_empty() { String::new() } else { format!("; upgrade {}", older.join(", ")) };
-        text.push_str(&format!(
-            "the cluster stays at feature level {in_force} until every member supports level {level}{older}\n"
-        ));
-    }
-    text
+    let newest = reached.iter().max_by_key(|status| status.applied);
+    let Some(Status { level, level_in_force, .. }) = newest.filter(|it| it.level > it.level_in_force) else {
+        return String::new();
+    };
+    let older = Vec::from_iter(reached.iter().filter(|it| it.level < *level).map(|it| it.name.as_str()));
+    let older = if older.is_empty() { String::new() } else { format!("; upgrade {}", older.join(", ")) };
+    format!("the cluster stays at feature level {level_in_force} until every member supports level {level}{older}\n")
 }
 
 fn human_counts(status: &Status) -> String {
@@ -248,16 +238,14 @@ fn human_counts(status: &Status) -> String {
     let flags: Vec<_> = counts.named_flags().iter().map(|(rule, count)| format!("{count} {rule}")).collect();
     let of_them = if legitimacy.is_empty() { String::new() } else { format!(" ({})", legitimacy.join(", ")) };
     let silent = match status.silent {
-        None | Some(0) => String::new(),
-        Some(silent) => {
+        0 => String::new(),
+        silent => {
             format!("silent: {silent} (missed more than 3 heartbeats); see muster device list --silent\n")
         }
     };
-    let interval =
-        status.heartbeat_ms.map(|millis| format!("heartbeat interval: {}\n", interval_text(millis)));
-    let interval = interval.unwrap_or_default();
+    let interval = interval_text(status.heartbeat_ms);
     format!(
-        "devices: {}{of_them}\n{silent}heartbeats: {}\n{interval}open flags: {}\n",
+        "devices: {}{of_them}\n{silent}heartbeats: {}\nheartbeat interval: {interval}\nopen flags: {}\n",
         counts.burned,
         counts.heartbeats,
         if flags.is_empty() { "none".to_owned() } else { flags.join(", ") }

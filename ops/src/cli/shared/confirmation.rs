@@ -5,6 +5,7 @@ use super::lists::{Consent, send_in_parts};
 use super::options::Global;
 use anyhow::{Result, bail, ensure};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use ops_present::impact::dry_run;
 use ops_present::listing::pages;
 use ops_present::output::{agrees, counted, joined, thousands};
 use ops_present::views::ledger::term_summary;
@@ -86,7 +87,7 @@ pub(crate) fn ask_despite(warning: &str) -> Result<()> {
 /// In an interactive shell, tries a write as a dry run, and asks about its warning.
 pub(crate) async fn ask_if_warned<T>(write: impl Future<Output = Result<T>>) -> Result<()> {
     if Confirmation::current() == Confirmation::AtTerminal
-        && let (_, Some(Stop::DryRun(impact))) = Confirmation::DryRun.during(write).await
+        && let Ok(impact) = dry_run(write).await
     {
         impact.warning.as_deref().map(ask_despite).transpose()?;
     }
@@ -98,8 +99,7 @@ pub(crate) async fn refuse_if_warned<T>(write: impl Future<Output = Result<T>>) 
     if Confirmation::current() != Confirmation::Unasked {
         return ask_if_warned(write).await;
     }
-    if let (_, Some(Stop::DryRun(Impact { warning: Some(warning), .. }))) =
-        Confirmation::DryRun.during(write).await
+    if let Ok(Impact { warning: Some(warning), .. }) = dry_run(write).await
     {
         bail!("nothing was changed: {warning}; to continue anyway, add --yes");
     }
@@ -123,7 +123,7 @@ impl Consent {
                 note(Stop::DryRun(impact_of(parts, &mut send).await?));
                 bail!("it was a dry run");
             }
-            // Nodes of earlier versions have no dry run.
+            // The write itself reports a refused part, and sends the others.
             Confirmation::AtTerminal => impact_of(parts.clone(), &mut send).await.ok(),
             Confirmation::Unasked | Confirmation::Covers(_) => None,
         };
@@ -166,10 +166,7 @@ async fn impact_of<'a, T: 'a>(
 ) -> Result<Impact> {
     let mut impact = Impact::none();
     for part in parts {
-        match Confirmation::DryRun.during(send(part)).await {
-            (_, Some(Stop::DryRun(of_part))) => impact.add(of_part),
-            (sent, _) => sent?,
-        }
+        impact.add(dry_run(send(part)).await?);
     }
     Ok(impact)
 }

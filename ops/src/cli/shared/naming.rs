@@ -21,7 +21,6 @@ use projector::Decline;
 use provisioning::codes::UniqueCodeReader;
 use provisioning::table::Row;
 use serde::Serialize;
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -81,7 +80,7 @@ struct RefusedLine {
 
 impl NamingTotals {
     /// Sends these lines in one request; the response reports which are `unknown`. If the cluster rejects the whole
-    /// request, as older nodes do, bisects the list to find the invalid lines, so that they do not block the valid
+    /// request, bisects the list to find the invalid lines, so that they do not block the valid
     /// ones.
     async fn send<T: Clone>(
         &mut self,
@@ -215,7 +214,6 @@ pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consen
     }
     let (mut totals, count) = (NamingTotals::default(), rows.len());
     rows.retain(|row| totals.takes(row.line, row.cell(1)));
-    let has_lists = Cell::new(true);
     let send = async |some: &[Row]| {
         let reference = |row: &Row| Some(row.one_line(1)).filter(|text| !text.is_empty());
         let code = |row: &Row| PlainCode(Zeroizing::new(row.cell(0).to_owned()));
@@ -224,36 +222,15 @@ pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consen
         };
         let lines: Vec<_> = some.iter().map(line).collect();
         totals
-            .send((&lines, Decline::UnknownCode), async |rows| set_references(&api, rows, &has_lists).await)
+            .send((&lines, Decline::UnknownCode), async |rows| set_references(&api, rows).await)
             .await
     };
     send_in_parts(global, (count, "code"), rows.chunks(ROWS_MAX), send).await?;
     totals.finish(global, "reference")
 }
 
-/// Uses one request while `has_lists` is true. Older nodes need one request per reference.
-async fn set_references(api: &Api, rows: Vec<ReferenceRow>, has_lists: &Cell<bool>) -> Result<PartialNaming> {
-    let body = SetReferences { references: rows, by: None };
-    let mut all = PartialNaming { index: 0, duplicate: false, unknown: Vec::new() };
-    if has_lists.get() {
-        match api.post(endpoints::SET_REFERENCES, &body).await {
-            Err(error) if refusal_of(&error) == Some(RefusalCode::NotFound) => has_lists.set(false),
-            done => {
-                let RowsDone { index, rows } = done?;
-                all.unknown
-                    .extend(rows.into_iter().filter_map(|row| row.refused).flat_map(|refusal| refusal.rows));
-                return Ok(PartialNaming { index, ..all });
-            }
-        }
-    }
-    let mut first = 0;
-    for alike in body.references.chunk_by(|one, other| one.reference == other.reference) {
-        let codes = alike.iter().filter_map(|row| row.code.clone()).collect();
-        let body = ReferToCodes { codes, reference: alike[0].reference.clone(), by: None };
-        let done: PartialNaming =
-            api.post(endpoints::REFER_TO_CODES.with(&SKIP_UNKNOWN).read_as(), &body).await?;
-        all.unknown.extend(done.unknown.iter().map(|place| first + place));
-        (all.index, first) = (done.index, first + alike.len());
-    }
-    Ok(all)
+async fn set_references(api: &Api, references: Vec<ReferenceRow>) -> Result<PartialNaming> {
+    let RowsDone { index, rows } = api.post(endpoints::SET_REFERENCES, &SetReferences { references, by: None }).await?;
+    let unknown = rows.into_iter().filter_map(|row| row.refused).flat_map(|refusal| refusal.rows).collect();
+    Ok(PartialNaming { index, duplicate: false, unknown })
 }

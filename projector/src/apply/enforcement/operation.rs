@@ -20,7 +20,7 @@ use crate::vocabulary::{DirectiveView, LicenseState};
 use events::time::Timestamp;
 use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
-use events::vocabulary::{OperationOrdered, OperationSettled};
+use events::vocabulary::{OperationOrdered, };
 
 /// For this long after a device executed a re-key directive, in milliseconds, a further re-key still counts as
 /// requested. Power may fail before the new secret is on flash.
@@ -335,29 +335,6 @@ impl Step<'_> {
         self.state.timers.set(directive.expires, Timer::DirectiveExpires, handle.slot());
         self.effects.push(Effect::Dispatch { device, directive });
         Outcome::Ordered { directive: Some(directive) }
-    }
-
-    /// Records how a command ended.
-    pub(crate) fn operation_settled(&mut self, event: &OperationSettled) -> Outcome {
-        let orders = self.state.index.operations.range((event.ordered, 0)..=(event.ordered, u16::MAX));
-        let of_device = |&at: &u32| {
-            self.state.operations.get(at).filter(|o| o.device == event.device).map(|o| (at, o.directive.id))
-        };
-        let known: Vec<_> = orders.map(|(_, at)| at).filter_map(of_device).collect();
-        let open: Vec<_> =
-            known.iter().filter(|(at, _)| self.state.index.unsettled.contains(at)).copied().collect();
-        let handle = self.state.handle_of(&event.device);
-        match handle {
-            Some(_) if known.is_empty() => Outcome::Declined(Decline::UnknownOrder),
-            None => Outcome::Declined(Decline::UnknownDevice),
-            Some(_) if open.is_empty() => Outcome::Duplicate,
-            Some(handle) => {
-                for (_, id) in open {
-                    self.settle(handle, id, event.settlement);
-                }
-                Outcome::Accepted
-            }
-        }
     }
 
     /// Completes a command and removes its directive. Verdicts then carry the lowest remaining directive.

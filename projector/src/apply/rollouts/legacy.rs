@@ -1,5 +1,10 @@
 //! How rollouts chose devices and counted results at earlier feature levels. These results must never change.
 
+use crate::apply::outcome::Outcome;
+use crate::apply::step::Step;
+use crate::text::clip;
+use crate::vocabulary::RolloutEnding;
+use events::vocabulary::UpdateCreated;
 use crate::features;
 use crate::state::State;
 use crate::state::rollout_progress::Topic;
@@ -79,4 +84,24 @@ pub(super) fn begin_attempt(state: &mut State, at: u32) -> Option<UpdateAttempt>
         rollout.offered += 1;
     }
     Some(UpdateAttempt::new(at, UpdateResult::Open))
+}
+
+impl Step<'_> {
+    /// A retired event. Before feature level 10, a rollout had no plan.
+    pub(crate) fn update_created(&mut self, ordinal: u16, event: UpdateCreated) -> Outcome {
+        let offer = match self.read_offer(&event.offer) {
+            Ok(offer) => offer,
+            Err(known) => return known,
+        };
+        if let Err(decline) = self.check_update(&offer, &event.rules, 0) {
+            return Outcome::Declined(decline);
+        }
+        for at in self.overlapping(&offer, 0) {
+            let reason = format!("replaced by {}", offer.rollout);
+            self.end_rollout(at, RolloutEnding::Replaced, &clip(&event.by), &reason);
+        }
+        let rollout = self.new_rollout(ordinal, event.offer, event.rules, &event.by, &event.reason);
+        self.begin_rollout(rollout, offer);
+        Outcome::Accepted
+    }
 }

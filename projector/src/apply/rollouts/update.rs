@@ -20,28 +20,10 @@ use protocol::update::{Offer, PERMILLE, SignedOffer, failure_in};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
 use events::vocabulary::update::RolloutRules;
-use events::vocabulary::{UpdateAborted, UpdateCreated, UpdatePaused, UpdateResumed};
+use events::vocabulary::{UpdateAborted, UpdatePaused, UpdateResumed};
 use std::collections::BTreeMap;
 
 impl Step<'_> {
-    /// The proposing node checked the signature. A newer version replaces a running rollout.
-    pub(crate) fn update_created(&mut self, ordinal: u16, event: UpdateCreated) -> Outcome {
-        let offer = match self.read_offer(&event.offer) {
-            Ok(offer) => offer,
-            Err(known) => return known,
-        };
-        if let Err(decline) = self.check_update(&offer, &event.rules, 0) {
-            return Outcome::Declined(decline);
-        }
-        for at in self.overlapping(&offer, 0) {
-            let reason = format!("replaced by {}", offer.rollout);
-            self.end_rollout(at, RolloutEnding::Replaced, &clip(&event.by), &reason);
-        }
-        let rollout = self.new_rollout(ordinal, event.offer, event.rules, &event.by, &event.reason);
-        self.begin_rollout(rollout, offer);
-        Outcome::Accepted
-    }
-
     /// The offer of a new rollout, or else the event's outcome.
     pub(crate) fn read_offer(&self, signed: &[u8]) -> Result<Offer, Outcome> {
         let offer = SignedOffer::parse(signed).map_err(|_| Outcome::Declined(Decline::Malformed))?;

@@ -1,10 +1,12 @@
 //! How earlier feature levels audited and limited API writes. The results must never change.
 
+use super::request::RequestStatus;
+use crate::apply::outcome::Outcome;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::bulk_change::{BulkChange, Hits};
-use events::vocabulary::WriteGuarded;
+use events::vocabulary::{RequestKeyed, WriteGuarded};
 use events::vocabulary::description::Guarded;
 use std::collections::BTreeSet;
 
@@ -94,4 +96,17 @@ pub(super) fn overlooks_rejected_undo(state: &WorkingState) -> bool {
 /// Before feature level 14, a license without a device did not count toward a bulk limit.
 pub(super) fn overlooks_unattached_licenses(state: &WorkingState) -> bool {
     !state.has_level(features::COMPLETE_BULK_LIMITS)
+}
+
+impl Step<'_> {
+    /// A retired event. Before feature level 10, all callers shared their idempotency keys.
+    pub(crate) fn request_keyed(&mut self, event: RequestKeyed) -> Outcome {
+        match self.state.requests.find(&event.key) {
+            Some((content, first)) => self.settled_before(content == event.content, first),
+            None => {
+                self.keyed = RequestStatus::New(event);
+                Outcome::Accepted
+            }
+        }
+    }
 }

@@ -19,17 +19,7 @@ pub(crate) enum RequestStatus {
 }
 
 impl Step<'_> {
-    pub(crate) fn request_keyed(&mut self, event: RequestKeyed) -> Outcome {
-        match self.state.requests.find(&event.key) {
-            Some((content, first)) => self.settled_before(content == event.content, first),
-            None => {
-                self.keyed = RequestStatus::New(event);
-                Outcome::Accepted
-            }
-        }
-    }
-
-    /// A key that an older member recorded is compared by the bytes of its request.
+    /// A key that `RequestKeyed` recorded is compared by the bytes of its request.
     pub(crate) fn write_keyed(&mut self, event: WriteKeyed) -> Outcome {
         if let Some(&(content, first)) = self.state.index.keyed_writes.get(&event.key) {
             return self.settled_before(content == event.content, first);
@@ -58,7 +48,7 @@ impl Step<'_> {
         declined
     }
 
-    fn settled_before(&mut self, is_same: bool, first: LogIndex) -> Outcome {
+    pub(super) fn settled_before(&mut self, is_same: bool, first: LogIndex) -> Outcome {
         let answer = match is_same {
             true => Outcome::Repeated { first },
             false => Outcome::Declined(Decline::KeyReused),

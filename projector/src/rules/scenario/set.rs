@@ -3,12 +3,19 @@
 use super::limits::{RELEASED_SCENARIOS_MAX, SCENARIOS_MAX, TEXT_BYTES_MAX};
 use super::{Scenario, ScenarioSet, loops};
 use crate::rules::file::{Item, Read, Reader, RuleError};
+use crate::rules::signal::SignalKind;
 use std::collections::BTreeMap;
 
 /// The position of a scenario: the number of its text, and the offset in it.
 type TextOffset = (usize, usize);
 
 impl ScenarioSet {
+    /// Whether any rule counts a signal of authorizers.
+    #[must_use]
+    pub fn counts_usage(&self) -> bool {
+        self.iter().flat_map(Scenario::signals).any(SignalKind::is_usage)
+    }
+
     /// Parses a text that was already adopted. Its plausibility was checked at adoption, possibly by different rules.
     pub fn read_adopted(text: &str) -> Read<ScenarioSet> {
         ScenarioSet::read_checked(&[("", text)], true, |_| None).map_err(|(_, error)| error)

@@ -56,7 +56,7 @@ const ROWS: &[Row] = &[
     Count("nodes/api/src/sales.rs", "ROWS_MAX", "Codes or licenses per list of changes", "The CLI splits longer lists"),
     Count(EVENTS, "CODES_PER_ISSUE_MAX",
         "Codes in a sale that is voided by its reference", "For larger sales, void and cancel with lists"),
-    Count("nodes/src/api/enforcement/cases.rs", "CASES_MAX", "Cases per decision", "The CLI splits longer lists"),
+    Count("nodes/api/src/reaction.rs", "CASES_MAX", "Cases per decision", "The CLI splits longer lists"),
     Count("nodes/src/api/licensing/codes.rs", "MADE_MAX", "Codes that a node generates per request", ""),
     Count("nodes/src/api/auth/write_limits.rs", "FEW_DEVICES_AT_ONCE",
         "Devices or licenses that the `support` role can change at once", "Error `FORBIDDEN`; ask an operator"),

@@ -37,7 +37,7 @@ const EXEMPT: &[&str] = &[
     "AccountNamed",
     // It needs more than five terminals with security chips.
     "BindingChangeUndone",
-    // Nodes do not log these at the feature levels of a run.
+    // These are retired, and only old logs have them.
     "RequestKeyed",
     "UpdateCreated",
     "OperationSettled",

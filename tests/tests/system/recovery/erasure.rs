@@ -388,7 +388,7 @@ async fn erase_and_search(erasing: &Programs) {
         scene.site.cut_power();
         scene.site.nodes.program = tests::muster();
         scene.site.start().await;
-        let level = Some(projector::SNAPSHOT_VERSION);
+        let level = projector::SNAPSHOT_VERSION;
         scene.site.until("the level is raised", |all| all[0].level_in_force == level).await;
     }
     scene.receiver.accepts_all.store(true, Ordering::SeqCst);

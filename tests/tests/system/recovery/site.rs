@@ -142,7 +142,7 @@ pub async fn sell(api: &Api, reseller: &str) -> Option<LogIndex> {
 }
 
 pub fn reports(status: &Status, trouble: &HealthIssue) -> bool {
-    status.troubles.iter().flatten().any(|it| it.code == trouble.code)
+    status.troubles.iter().any(|it| it.code == trouble.code)
 }
 
 impl Site {
@@ -290,7 +290,7 @@ impl Site {
     /// Starts the stopped nodes, and waits until all are ready.
     pub async fn start(&mut self) {
         self.boot();
-        let is_ready = |status: &Status| status.troubles.iter().flatten().all(|it| it.not_ready.is_none());
+        let is_ready = |status: &Status| status.troubles.iter().all(|it| it.not_ready.is_none());
         self.until("it is ready", |all| common_leader(all, all.len()).is_some() && all.iter().all(is_ready))
             .await;
     }

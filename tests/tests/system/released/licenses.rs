@@ -81,7 +81,7 @@ async fn an_upgrade_changes_no_end_date_or_status() {
     for node in 1..=3 {
         cluster.restart_as(node, &tests::programs()).await;
     }
-    cluster.until("the level rises", |all| all.iter().all(|it| it.level_in_force >= Some(13))).await;
+    cluster.until("the level rises", |all| all.iter().all(|it| it.level_in_force >= 13)).await;
     assert_eq!(list().await, before);
     for ([license, expires, undoable, ..], listed) in before.iter().zip(listed_pauses) {
         let path = format!("/v2/licenses/{}", license.as_str().unwrap());

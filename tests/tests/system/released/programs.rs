@@ -46,7 +46,7 @@ pub(crate) fn backdate_manifest(archive: &Path) -> bool {
 }
 
 fn has_newest_level(status: &Status) -> bool {
-    status.level_in_force == Some(projector::SNAPSHOT_VERSION)
+    status.level_in_force == projector::SNAPSHOT_VERSION
 }
 
 /// Three nodes with terminals that send heartbeats all the time.

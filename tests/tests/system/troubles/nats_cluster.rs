@@ -51,7 +51,7 @@ async fn reload(site: &Site) {
 
 /// The servers that a health issue names.
 async fn named(site: &Site, issue: &HealthIssue) -> Vec<usize> {
-    let issues = site.statuses().await.unwrap().remove(0).troubles.unwrap();
+    let issues = site.statuses().await.unwrap().remove(0).troubles;
     let Some(found) = issues.iter().find(|found| found.code == issue.code) else { return Vec::new() };
     (0..site.ports.len()).filter(|at| found.what.contains(&format!(":{}", site.ports[*at]))).collect()
 }

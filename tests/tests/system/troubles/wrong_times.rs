@@ -104,7 +104,7 @@ async fn a_node_with_another_history_forwards_no_write_of_a_revoked_token() {
     run(&format!("token revoke {}", token.as_str().unwrap()));
     cluster.start(1).unwrap();
     let differs =
-        |status: &Status| status.troubles.iter().flatten().any(|it| it.code == HISTORY_DIFFERS.code);
+        |status: &Status| status.troubles.iter().any(|it| it.code == HISTORY_DIFFERS.code);
     status_until(cluster, "another history", differs).await;
 
     assert_eq!(write().code, 3);
@@ -177,9 +177,9 @@ async fn clocks_two_days_ahead_and_log_time_that_followed_them_are_reported_ever
     observer.sees(&LOG_TIME_AHEAD, &[1, 2, 3], 0).await;
 
     // Log time goes on: a terminal that stops becomes silent.
-    status_until(&stage.cluster, "nobody silent", |status| status.silent == Some(0)).await;
+    status_until(&stage.cluster, "nobody silent", |status| status.silent == 0).await;
     stage.agents[0].1.stop().await.unwrap();
-    let status = status_until(&stage.cluster, "a silent terminal", |status| status.silent == Some(1)).await;
+    let status = status_until(&stage.cluster, "a silent terminal", |status| status.silent == 1).await;
 
     // Real time catches up.
     clocks.set_ahead(seconds_ahead(&status));
@@ -198,7 +198,7 @@ async fn two_restarted_nodes_report_the_clock_skew_that_blocks_their_writes() {
     clocks.set_ahead(600);
     cluster.start(2).unwrap();
     let has_skew =
-        |status: &Status| status.troubles.iter().flatten().any(|issue| issue.code == CLOCK_OFF.code);
+        |status: &Status| status.troubles.iter().any(|issue| issue.code == CLOCK_OFF.code);
     for node in [1, 2] {
         let status =
             status_until(cluster, "the skew", |status| status.node == node && has_skew(status)).await;

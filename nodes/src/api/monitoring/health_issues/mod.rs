@@ -24,7 +24,7 @@ mod times;
 mod tokens;
 mod trends;
 
-pub use reported::troubles_in;
+use reported::troubles_in;
 
 use super::census::FleetCounts;
 use super::status;

@@ -63,6 +63,10 @@ fn against_commits(state: &ApiState, metrics: &RaftMetrics<TypeConfig>) -> Vec<F
     let DiskSpace { free_bytes, reserve_bytes } = space;
     let (lag, bound) = (lag_entries(state, metrics), deps.config.api.limits.ready_lag_entries);
     let mut is_behind = lag > bound;
+    let upgrade = state.read(|projector| deps.levels.incomplete_upgrade(projector));
+    if let Some(why) = upgrade.filter(|_| !is_behind && metrics.current_leader.is_some()) {
+        return vec![health_issues::UPGRADE_INCOMPLETE.because(why)];
+    }
     let mut found = Vec::new();
     match Leadership::of(metrics) {
         _ if !space.is_enough() => found.push(health_issues::NO_ROOM.because(format!(

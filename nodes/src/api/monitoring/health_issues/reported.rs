@@ -10,10 +10,8 @@ use std::time::Duration;
 /// A smaller fleet could plausibly be switched off all at once.
 pub(super) const FLEET_MIN: u64 = 10;
 
-/// Derives health issues from the other fields of a status. Older nodes report no health issues, so their clients call
-/// this.
-#[must_use]
-pub fn troubles_in(status: &Status) -> Vec<Finding> {
+/// Derives health issues from the other fields of a status.
+pub(super) fn troubles_in(status: &Status) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(archive) = &status.archive {
         found.extend(archive.mixed.iter().map(|why| health_issues::ARCHIVE_MIXED.because(why)));
@@ -32,7 +30,7 @@ pub fn troubles_in(status: &Status) -> Vec<Finding> {
         let lost = |why| health_issues::PEER_LOST.because(format!("it cannot reach {}: {why}", member.name));
         found.extend(member.why.iter().map(lost));
     }
-    let misfit = status.distance.iter().flat_map(|distance| &distance.misfit);
+    let misfit = status.distance.misfit.iter();
     found.extend(misfit.map(|why| health_issues::TIMERS_DO_NOT_FIT.because(why)));
     for KeyUse { purpose, key, secrets, .. } in &status.lacking_keys {
         found.push(health_issues::KEYS_LACKING.because(format!(
@@ -100,7 +98,6 @@ fn at_the_breaker(status: &Status) -> Option<String> {
     })
 }
 
-/// Older nodes do not report when a circuit breaker closes.
 fn stopped_until(until: Timestamp) -> String {
     if until == Timestamp::ZERO { String::new() } else { format!(" until {until}") }
 }

@@ -16,7 +16,8 @@ fn status(node: u64, troubles: &[&'static HealthIssue]) -> Status {
         "version": "", "role": "follower", "leader": 1, "term": 1, "applied": 7, "stamp": 1, "digests": [],
         "automation": {"running": true}, "breaker": BreakerView::default(), "clock": {"verdict": "agrees"},
         "members": ([1, 2, 3].map(member)), "counts": Counts { burned: 20, ..Counts::default() }, "counters": {},
-        "troubles": troubles,
+        "troubles": troubles, "level": 16, "level_in_force": 16, "heartbeat_ms": 60_000, "webhook_receivers": 0,
+        "distance": {}, "nats": {"connected": true}, "recent_heartbeats": {"count": 0, "within_millis": 0}, "silent": 0,
     });
     serde_json::from_value(status).unwrap()
 }
@@ -89,15 +90,6 @@ fn unreachable_nodes_are_not_mistaken_for_quorum_loss() {
 }
 
 #[test]
-fn a_node_of_an_earlier_version_is_judged_by_its_status() {
-    let earlier = || each(three([&[]; 3]), |status| status.troubles = None);
-    assert_eq!(verdict(earlier()), "0");
-    assert_eq!(verdict(each(earlier(), |status| status.breaker.open = true)), "5 BREAKER_OPEN");
-    let nats = NatsView { connected: false, refused: None, server: None, is_far: false, ticket_keys: None };
-    assert_eq!(verdict(each(earlier(), |status| status.nats = Some(nats.clone()))), "5 NATS_UNREACHABLE");
-}
-
-#[test]
 fn a_health_issue_shared_by_nodes_is_one_line_and_log_facts_come_from_the_newest_node() {
     let mut statuses = three([&[&NO_ROOM], &[&NO_ROOM, &BREAKER_OPEN], &[]]);
     statuses[1].applied = 3;
@@ -108,7 +100,7 @@ fn a_health_issue_shared_by_nodes_is_one_line_and_log_facts_come_from_the_newest
 #[test]
 fn nodes_with_differing_webhook_receivers_are_grouped_by_configuration() {
     let statuses =
-        each(three([&[]; 3]), |status| status.webhook_receivers = Some(7 * (status.node % 2) as u32));
+        each(three([&[]; 3]), |status| status.webhook_receivers = 7 * (status.node % 2) as u32);
     assert!(survey(statuses).troubles()[0].cause().ends_with("differ between node-2 and node-1, node-3"));
 }
 

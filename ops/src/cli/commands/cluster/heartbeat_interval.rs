@@ -49,7 +49,7 @@ pub(super) async fn run(global: &Global, arguments: SetHeartbeatArguments) -> Re
         let text = format!("{effect}\nthe leases were not checked, and nothing was changed");
         return global.answer(fields! { heartbeat_ms: interval, current_heartbeat_ms: current }, &text);
     }
-    if interval > CONFIRM_ABOVE_MILLIS && current.is_some_and(|current| interval > current) {
+    if interval > CONFIRM_ABOVE_MILLIS && interval > current {
         say(&format!("muster: warning: {effect}"));
         consent.ask(global, "Change the heartbeat interval?")?;
     }

@@ -18,8 +18,8 @@ use zeroize::Zeroizing;
 pub(super) async fn read(api: &Api) -> Result<Vec<PlanView>> {
     match api.get(endpoints::LIST_PLANS).await {
         Ok(catalog) => Ok(catalog.plans),
-        // Older nodes have no catalog, and the roles `seller` and `factory` may not read it.
-        Err(error) if matches!(refusal_of(&error), Some(RefusalCode::NotFound | RefusalCode::Forbidden)) => {
+        // The roles `seller` and `factory` may not read it.
+        Err(error) if refusal_of(&error) == Some(RefusalCode::Forbidden) => {
             Ok(Vec::new())
         }
         Err(error) => Err(error),

@@ -43,13 +43,11 @@ pub(super) async fn void(
 ) -> Result<()> {
     let api = global.api()?;
     let mut results = Vec::with_capacity(orders.len());
-    let mut has_lists = true;
     let send = async |some: &[VoidOrder]| {
         let request = |order: &VoidOrder| VoidCode {
             code: PlainCode(Zeroizing::new(order.code.to_string())),
             reason: order.reason.clone(),
         };
-        if has_lists {
             let codes = some.iter().map(request).collect();
             match api.post(endpoints::VOID_CODES, &VoidCodes { codes }).await {
                 Ok(RowsDone { index, rows }) => {
@@ -58,9 +56,8 @@ pub(super) async fn void(
                     );
                     return Ok(());
                 }
-                // Fall back to one request per code if the node is older, or to find the malformed lines.
+                // One request per code finds the malformed lines.
                 Err(error) => match refusal_of(&error) {
-                    Some(RefusalCode::NotFound) => has_lists = false,
                     Some(RefusalCode::Malformed) => {}
                     _ if Confirmation::current() == Confirmation::DryRun => return Err(error),
                     _ => {
@@ -74,7 +71,6 @@ pub(super) async fn void(
                     }
                 },
             }
-        }
         for order in some {
             let done: Result<Done> = api.post(endpoints::VOID_CODE, &request(order)).await;
             let refused = done.as_ref().err().map(in_words);

@@ -205,13 +205,7 @@ async fn to_all(global: &Global, file: &Path, consent: Consent, order: &OrderOpe
     let is_harmful = matches!(order.kind, OperationKind::Restrict | OperationKind::Revoke);
     let send = async |api: &Api, some: &[ListedDevice], totals: &mut OrderTotals| {
         let request = |devices| OrderMany { devices, order: order.clone() };
-        match post_part(api, endpoints::ORDER_MANY, request, some, totals).await {
-            // Older nodes accept commands only for one device at a time.
-            Err(error) if refusal_of(&error) == Some(RefusalCode::MethodNotAllowed) => {
-                one_by_one(api, some, order, totals).await
-            }
-            done => done,
-        }
+        post_part(api, endpoints::ORDER_MANY, request, some, totals).await
     };
     for_list(global, (file, consent, is_harmful), (order.kind.as_str(), &lasts(order)), send).await
 }
@@ -256,25 +250,6 @@ pub(super) async fn post_part<T: Serialize>(
     let (answer, again): (OrderedMany, bool) = with_retries(ask).await?;
     for (&(line, device), OrderedDevice { done, refused, .. }) in some.iter().zip(answer.devices) {
         totals.note((line, device), done.ok_or_else(|| refused.unwrap_or_default()), again);
-    }
-    Ok(())
-}
-
-async fn one_by_one(
-    api: &Api,
-    some: &[ListedDevice],
-    order: &OrderOperation,
-    totals: &mut OrderTotals,
-) -> Result<()> {
-    let one = |&(line, device): &ListedDevice| async move {
-        ((line, device), with_retries(async || post(api, device, order).await).await)
-    };
-    let mut answers = std::pin::pin!(iter(some).map(one).buffered(REQUESTS_AT_ONCE));
-    while let Some((listed, answer)) = answers.next().await {
-        match catch_refusal(answer)? {
-            Ok((ordered, again)) => totals.note(listed, Ok(ordered), again),
-            Err(why) => totals.note(listed, Err(why), false),
-        }
     }
     Ok(())
 }

@@ -14,7 +14,6 @@ use nodes_client::exit::{CHECK_FAILED, UNREACHABLE, coded, usage};
 use nodes_client::stderr::say;
 use platform::key_fingerprints::fingerprints;
 use nodes_storage::key_usage::{file_needing, has_segments};
-use projector::features::KEY_ROTATION;
 use projector::view::{StationView, TrustCount};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -82,7 +81,7 @@ pub(super) async fn promote(global: &Global, keyring: &Keyring, lists: &[KeyList
             return Ok(());
         }
         if started.elapsed() > 5 * STATUS_INTERVAL {
-            return Err(refusal(format!("{problem}. Upgrade those that run version 0.2.0")));
+            return Err(refusal(problem));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -119,7 +118,6 @@ fn has_active_keys(node: &Status, keyring: &Keyring, lists: &[KeyList]) -> bool 
     lists.iter().all(|list| loaded(node, keyring, *list, keyring.progress(*list).active).is_some())
 }
 
-/// Version 0.2.0 reports no keys. It follows ticket keys, but accepts only one license key.
 fn lacks_keys(authorizer: &AuthorizerView, keyring: &Keyring, lists: &[KeyList]) -> bool {
     lists.iter().any(|&list| match list {
         KeyList::Cluster => authorizer.key_set < Some(keyring.progress(list).active),
@@ -275,11 +273,6 @@ async fn connect(global: &Global, keyring: &Keyring) -> Result<(Api, Status)> {
         return Err(usage(format!(
             "the keyring belongs to cluster {}, but the context to cluster {}",
             keyring.cluster, status.cluster
-        )));
-    }
-    if status.level_in_force < Some(KEY_ROTATION) {
-        return Err(refusal(format!(
-            "rotating cluster, import or ticket keys needs feature level {KEY_ROTATION}. Upgrade every node first"
         )));
     }
     Ok((api, status))

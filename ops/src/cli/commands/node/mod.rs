@@ -12,7 +12,7 @@ use ops_install::config::read_node_config;
 use ops_present::output::{joined, name_of};
 use nodes::config::NodeConfig;
 use nodes::node::NodeError;
-use nodes_api::{HealthIssueView, NotReadyReason, Readiness};
+use nodes_api::{HealthIssueView, Readiness};
 use nodes_client::exit::{CHECK_FAILED, DISK_FAILED, LOG_DAMAGED, UNREACHABLE, answered, coded, usage};
 use nodes_storage::error::StorageError;
 
@@ -150,18 +150,13 @@ async fn health(global: &Global, config: &NodeConfig, (path, is): (&str, &str)) 
     if healthy { Ok(()) } else { Err(answered(CHECK_FAILED, format!("the node is not {is}"))) }
 }
 
-/// One line per health issue. Older nodes report only why they are not ready.
+/// One line per health issue.
 fn reasons(ready: &Readiness) -> Vec<String> {
-    let reason =
-        |why: &NotReadyReason| format!("  {}: {}; {}", name_of(&why.code), why.message, why.what_to_do);
     let trouble = |HealthIssueView { code, what, next_step, not_ready, .. }: &HealthIssueView| {
         let reason = not_ready.as_ref().map(name_of).filter(|reason| reason != code);
         format!("  {}{code}: {what}; {next_step}", reason.map_or_else(String::new, |reason| reason + ": "))
     };
-    match ready.troubles.is_empty() {
-        true => ready.why_not.iter().map(reason).collect(),
-        false => ready.troubles.iter().map(trouble).collect(),
-    }
+    ready.troubles.iter().map(trouble).collect()
 }
 
 #[cfg(test)]
@@ -209,21 +204,14 @@ mod tests {
 
     #[test]
     fn the_reason_that_a_node_is_not_ready_uses_the_documented_name() {
-        let why = NotReadyReason {
-            code: nodes_api::NotReadyCode::NoRoom,
-            message: "the disk is nearly full".to_owned(),
-            what_to_do: "make room".to_owned(),
-        };
-        let mut ready = Readiness {
+        let ready = Readiness {
             ready: false,
-            why_not: vec![why],
+            why_not: Vec::new(),
             leader: None,
             applied: 0,
             lag_entries: 0,
-            troubles: Vec::new(),
+            troubles: vec![nodes_api::health_issues::NATS_UNREACHABLE.because("refused").into()],
         };
-        assert_eq!(reasons(&ready), ["  NO_ROOM: the disk is nearly full; make room"]);
-        ready.troubles = vec![nodes_api::health_issues::NATS_UNREACHABLE.because("refused").into()];
         assert!(reasons(&ready)[0].starts_with("  NO_BUS: NATS_UNREACHABLE: refused; check that"));
     }
 

@@ -163,8 +163,6 @@ async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result
             )
         })??,
     };
-    // Older nodes report this condition as `through == 0`.
-    ensure!(report.through > 0, "the node lacks the oldest entries of its log");
     Ok(report)
 }
 

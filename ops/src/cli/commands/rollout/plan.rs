@@ -2,7 +2,7 @@
 
 use crate::cli::shared::durations;
 use ops_present::device_list::DeviceList;
-use ops_present::rollouts::parse_time;
+use ops_present::rollouts::{complete_plan, parse_time};
 use ops_present::rollouts::windows::{minute, read_windows};
 use anyhow::Result;
 use clap::Args;
@@ -53,7 +53,7 @@ impl PlanArguments {
         self.first_file.as_deref().map(DeviceList::read).transpose()
     }
 
-    /// `None` if no flag was given, because older nodes support only rollouts without a plan.
+    /// `None` if no flag was given.
     pub(super) fn plan(self, first_list: Option<&DeviceList>) -> Option<PlanUpdate> {
         let mut first_devices = self.first;
         first_devices.extend(first_list.into_iter().flat_map(DeviceList::ids));
@@ -61,10 +61,7 @@ impl PlanArguments {
         first_devices.sort_unstable();
         first_devices.dedup();
         let plan = PlanUpdate {
-            first_seconds: match first_devices.is_empty() && self.first_group.is_none() {
-                true => 0,
-                false => u32::try_from(self.first_for).unwrap_or(u32::MAX),
-            },
+            first_seconds: 0,
             first_devices,
             first_group: self.first_group,
             not_before: self.start,
@@ -72,7 +69,7 @@ impl PlanArguments {
             utc_offset_minutes: self.utc_offset,
             requires: self.requires,
         };
-        (plan != PlanUpdate::default()).then_some(plan)
+        complete_plan(plan, u32::try_from(self.first_for).unwrap_or(u32::MAX))
     }
 }
 

@@ -178,11 +178,6 @@ async fn test(
     let asked = TryScenarios { since: how.since, text: Some(set.text()), policies: None };
     // Send the request only once, so that only one node reads its entire log.
     let error = match api.patient().post_once(endpoints::BACK_TEST, &asked).await {
-        // Older nodes respond this way if they lack the beginning of their log.
-        Ok(BackTestReport { through: 0, .. }) => {
-            let why = format!("nothing was tested: the node lacks the oldest entries of its log; {UNTESTED}");
-            refused(REFUSED, Some(RefusalCode::Declined), why)
-        }
         Ok(report) => return Ok((Some(report), None)),
         Err(error) => error,
     };

@@ -39,7 +39,7 @@ pub(super) async fn statuses_with_digests(
 ) -> Result<Vec<(String, Result<Status>)>> {
     let lacks_digest = |status: &Status| {
         let is_usable = |at: &DigestAt| at.index > after && at.index + ENTRIES_AFTER <= status.applied;
-        status.level == Some(SNAPSHOT_VERSION) && !status.digests.iter().any(is_usable)
+        status.level == SNAPSHOT_VERSION && !status.digests.iter().any(is_usable)
     };
     let api = global.api()?;
     let mut waiting_since = None;
@@ -93,7 +93,7 @@ pub(super) fn compare(
 fn why_not_compared(status: &Status) -> String {
     let mut indices = status.digests.iter().map(|at| at.index).filter(|index| *index > 0);
     match indices.next() {
-        _ if status.level != Some(SNAPSHOT_VERSION) => {
+        _ if status.level != SNAPSHOT_VERSION => {
             format!("its digests are of another feature level; verify with its version, {}", status.version)
         }
         None => "it has made no state digest yet; check `muster status`, and try again".to_owned(),
