@@ -175,7 +175,7 @@ mod tests {
             .unwrap();
         std::fs::write(&asn, database(&[("192.0.2.0/24", json!({ "autonomous_system_number": 64_500 }))]))
             .unwrap();
-        let inactive = |files: &[&Path], hosting_asns, infers_fixed_lines| {
+        let inactive = |files: &[&Path], hosting_asns| {
             let databases = files.iter().map(Into::into).collect();
             let databases = NetworkDatabases::new(&NetworksConfig {
                 databases,
@@ -184,21 +184,17 @@ mod tests {
             });
             assert!(databases.reload().is_empty());
             let available =
-                AvailableFacts { login_addresses: true, infers_fixed_lines, ..databases.available_facts() };
+                AvailableFacts { login_addresses: true, ..databases.available_facts() };
             let rules = projector::scenario::shipped();
             let missing = rules.iter().flat_map(|rule| {
                 rule.unavailable_facts(&available).into_iter().map(|fact| format!("{} {fact}", rule.name))
             });
             Vec::from_iter(missing).join(", ")
         };
-        assert_eq!(inactive(&[&country, &asn], vec![], true), "terminals-in-data-center network");
-        assert_eq!(inactive(&[&country, &asn], vec![64_500], true), "");
+        assert_eq!(inactive(&[&country, &asn], vec![]), "terminals-in-data-center network");
+        assert_eq!(inactive(&[&country, &asn], vec![64_500]), "");
         assert_eq!(
-            inactive(&[&country, &asn], vec![64_500], false),
-            "country-hopping network, terminal-in-many-homes network"
-        );
-        assert_eq!(
-            inactive(&[&country], vec![64_500], true),
+            inactive(&[&country], vec![64_500]),
             "terminal-in-many-homes asn, terminals-in-data-center network"
         );
     }

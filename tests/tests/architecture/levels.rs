@@ -56,7 +56,7 @@ fn every_exempt_file_needs_its_exemption() {
 }
 
 /// Functions in `legacy` modules that live code calls at every level, because the state still has what old levels stored.
-const STORED_DATA: [&str; 2] = ["is_placeholder", "legacy_decision"];
+const STORED_DATA: [&str; 3] = ["is_placeholder", "legacy_decision", "may_be_refund"];
 
 /// Files outside the projector that may ask about a level up to `OLDEST_SERVED`.
 const BEFORE_THE_GATE: [&str; 3] = [

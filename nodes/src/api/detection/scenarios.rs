@@ -35,7 +35,6 @@ pub(in crate::api) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<
     Json(state.read(|projector| {
         // Other nodes may answer the auth callout.
         available.login_addresses = state.deps.config.nats.gate || projector.knows_addresses();
-        available.infers_fixed_lines = projector.has_level(projector::features::INFERRED_FIXED_LINES);
         let mut standings = standings(projector, &available);
         if let (Some(adopted), Some(set)) = (&mut standings.adopted, projector.scenarios()) {
             match client_level(&heads) {
@@ -178,9 +177,6 @@ pub(in crate::api) async fn allow(
     Write { body: allow, caller, key, .. }: Write<AllowSubject>,
 ) -> ApiResult<Done> {
     let subject = subjects::read(&state, &allow.subject)?;
-    if !subject.is_released() {
-        levels::require(&state, 14, "an exemption for this kind of subject")?;
-    }
     let unknown = allow.until.and_then(|_| state.read(|projector| projector.unknown_name(&subject)));
     if let Some(why) = unknown {
         let what_to_do = "write the name as it appears in flags and in `muster device explain`";

@@ -63,7 +63,7 @@ fn screen(
             section.charts aria-label="Charts" { @for series in series::of(&now.charts) { (chart(&series)) } }
             (nodes(now))
             (authorizers::panel(&now.authorizers))
-            (automation(now, &forms))
+            (automation(now, forms))
         }
     }
 }

@@ -4,6 +4,8 @@
 //! Only files submitted by operators are checked. An adopted policy stays in force when a scenario is removed.
 
 use crate::rules::file::{Item, Read, Reader};
+use crate::rules::released::Released as _;
+use crate::rules::scenario::Scenario;
 use crate::rules::scenario::shipped::shipped;
 use crate::rules::scenario::{Scenario, ScenarioSet};
 use crate::rules::signal::Field;
@@ -57,7 +59,8 @@ impl PolicyTargets {
             let name = item.get_ref().as_str().unwrap_or_default();
             // The shipped policies name these scenarios, and an upgraded cluster can adopt those policies without
             // having the scenarios.
-            let of_newer = || shipped().get(name).filter(|one| one.is_newer_than(11)).map(|one| one.raises);
+            let is_later = |one: &&Scenario| one.released_since().is_none_or(|level| level > 11);
+            let of_newer = || shipped().get(name).filter(is_later).map(|one| one.raises);
             match self.scenarios.get(name).map(|finds| finds.kind).or_else(of_newer) {
                 Some(kind) => drop(raised.insert(kind)),
                 None => return reader.refuse(&item.span(), self.no_scenario(name)),

@@ -14,8 +14,6 @@ pub struct AvailableFacts {
     pub countries: bool,
     pub asns: bool,
     pub kinds: BTreeSet<NetworkKind>,
-    /// Whether the projector infers fixed lines from changes of provider or country.
-    pub infers_fixed_lines: bool,
 }
 
 impl AvailableFacts {
@@ -30,7 +28,8 @@ impl AvailableFacts {
     fn lacks(&self, signal: SignalKind, field: Field, value: Option<&Value>) -> Option<Field> {
         let field = value.and_then(|value| implied_by(field, value)).unwrap_or(field);
         let is_wanted = |kind: &NetworkKind| value.is_none_or(|it| *it == Value::Word(kind.to_string()));
-        let is_inferred = self.infers_fixed_lines && signal == SignalKind::NetworkChanged;
+        // The projector infers fixed lines from changes of provider or country.
+        let is_inferred = signal == SignalKind::NetworkChanged;
         let is_available = match field {
             Field::Country => self.countries,
             Field::Asn => self.asns,

@@ -32,20 +32,4 @@ impl Ledger {
         if size(earlier) > size(Some(latest)) { earlier } else { Some(latest) }
     }
 
-    /// When the time that was paused in the period before `starts` is used up, if it is used from `starts` on.
-    pub(super) fn after_saved_time(&self, starts: Timestamp) -> Timestamp {
-        let pauses = self.pauses();
-        let before = pauses.first().and_then(|_| {
-            let paid = self.periods().filter(|it| !it.is_refunded && !it.terms.is_goodwill);
-            paid.map(|it| it.starts).filter(|it| *it < starts).max()
-        });
-        let mut end = starts.as_millis();
-        for pause in pauses {
-            let from = pause.start.max(before.unwrap_or(starts).as_millis());
-            if from < end {
-                end = end.saturating_add(pause.end.saturating_sub(from));
-            }
-        }
-        Timestamp::from_millis(end)
-    }
 }
