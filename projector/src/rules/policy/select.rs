@@ -5,7 +5,6 @@
 
 use crate::rules::file::{Item, Read, Reader};
 use crate::rules::released::Released as _;
-use crate::rules::scenario::Scenario;
 use crate::rules::scenario::shipped::shipped;
 use crate::rules::scenario::{Scenario, ScenarioSet};
 use crate::rules::signal::Field;
