@@ -22,7 +22,7 @@ jobs:
           - target: aarch64
             triple: aarch64-unknown-linux-musl
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check that the tag is the workspace version
@@ -34,7 +34,7 @@ jobs:
         run: rustup target add "$TRIPLE" && ./ops/package --for "$TRIPLE"
         env:
           TRIPLE: ${{ matrix.triple }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.target }}
           path: |
@@ -48,7 +48,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           path: artifacts
       - name: Create a draft release with checksums

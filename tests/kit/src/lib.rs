@@ -6,5 +6,8 @@ pub mod factory;
 pub mod http;
 pub mod mmdb;
 pub mod sample;
+mod skip;
 pub mod terminal;
 pub mod views;
+
+pub use skip::skip;
