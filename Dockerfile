@@ -12,7 +12,7 @@ RUN cargo build --profile dist --locked --package muster --features jemalloc --t
  && mkdir -p /out/empty && echo 'muster:x:65532:65532::/var/lib/muster:/sbin/nologin' >/out/passwd \
  && cp target/*/dist/muster target/*/agent/muster-agent /out/
 
-FROM nats:2.15.1-scratch AS nats
+FROM nats:2.15.4-scratch AS nats
 
 FROM scratch AS muster-nats
 COPY --from=build /out/passwd /etc/passwd

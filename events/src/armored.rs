@@ -8,7 +8,7 @@
 //!
 //! Only the base64 payload matters, and the caller verifies it. The note may therefore be in any encoding.
 
-use crate::text::{TextError, decode_guessing, pem, trim};
+use crate::text::{decode_pem, is_blank, trim};
 use data_encoding::BASE64;
 use zeroize::Zeroizing;
 
@@ -18,15 +18,15 @@ const BYTES_PER_LINE: usize = 48;
 /// Why a file is not the expected document. The error never quotes a file of unknown kind, which may hold a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ArmoredError {
-    #[error(transparent)]
-    Text(#[from] TextError),
     #[error("it is empty")]
     Empty,
     #[error("it is a `{got}`, expected a `{expected}`: check that this is the right file")]
     OtherKind { expected: &'static str, got: String },
     #[error("its first line is not `{expected}`: check that this is the right file, and that it is complete")]
     UnknownKind { expected: &'static str },
-    #[error("its BEGIN line is missing: restore the file from its copy")]
+    #[error(
+        "its BEGIN line is missing, or a program has replaced its hyphens: restore the file from its copy"
+    )]
     NoBegin,
     #[error("it is cut off, its END line is missing: restore the file from its copy")]
     NoEnd,
@@ -42,13 +42,13 @@ pub fn encode(first_line: &str, note: &str, label: &str, payload: &[u8]) -> Stri
 }
 
 /// Decodes the payload between the BEGIN and END lines of `label`, in a document of the kind `first_line`. Tolerates
-/// whitespace, empty lines, other dashes and other line widths, because mail clients and editors change them.
+/// whitespace, empty lines and other line widths, because mail clients and editors change them.
 pub fn contents(
     file: &[u8],
     first_line: &'static str,
     label: &str,
 ) -> Result<Zeroizing<Vec<u8>>, ArmoredError> {
-    let text = decode_guessing(file)?;
+    let text = decode_pem(file);
     let first = text.lines().map(trim).find(|line| !line.is_empty()).ok_or(ArmoredError::Empty)?;
     let is_expected =
         first.strip_prefix(first_line).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric));
@@ -58,11 +58,10 @@ pub fn contents(
             false => ArmoredError::UnknownKind { expected: first_line },
         });
     }
-    let text = pem(&text);
     let (_, after) = text.split_once(&format!("-----BEGIN {label}-----")).ok_or(ArmoredError::NoBegin)?;
     let (body, _) = after.split_once(&format!("-----END {label}-----")).ok_or(ArmoredError::NoEnd)?;
     let mut base64 = Zeroizing::new(Vec::with_capacity(body.len()));
-    base64.extend(body.bytes().filter(|byte| !byte.is_ascii_whitespace()));
+    base64.extend(body.split(is_blank).flat_map(str::bytes));
     BASE64.decode(&base64).map(Zeroizing::new).map_err(|_| ArmoredError::Base64)
 }
 
@@ -105,8 +104,8 @@ mod tests {
         let without = |part: &str| TEXT.replace(part, "").into_bytes();
         for (file, cause) in [
             (Vec::new(), "empty"),
-            (b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR".to_vec(), "no text"),
-            (b"\xff\xfem\0u".to_vec(), "damaged UTF-16"),
+            (b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR".to_vec(), "first line"),
+            (TEXT.replace("--", "–").into_bytes(), "hyphens"),
             (TEXT.replace("manifest v1", "factory key v1").into_bytes(), "a `muster factory key v1`"),
             (TEXT.replace("manifest v1", "manifest v12").into_bytes(), "a `muster manifest v12`"),
             (without("muster manifest v1\n"), "first line"),

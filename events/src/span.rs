@@ -89,7 +89,47 @@ fn read_with(text: &str, is_term: bool) -> Result<Duration, SpanError> {
         let unit = unit.to_ascii_lowercase();
         plain.extend([*number, if unit == "mo" { "months" } else { &unit }]);
     }
-    humantime::parse_duration(&plain).map_err(|_| unknown())
+    read_exactly(&plain).ok_or_else(unknown)
+}
+
+/// The units of a duration, each with its length. A month has 30.44 days, and a year 365.25.
+///
+/// Logged rules are parsed with them, so they cannot change. jiff's own format would reject some of those: it has no
+/// fractions of days, and requires the units in descending order.
+const UNITS: [(&str, Duration); 10] = [
+    ("ns nsec nanos", Duration::from_nanos(1)),
+    ("us µs usec", Duration::from_micros(1)),
+    ("ms msec millis", Duration::from_millis(1)),
+    ("s sec secs second seconds", Duration::from_secs(1)),
+    ("m min mins minute minutes", Duration::from_mins(1)),
+    ("h hr hrs hour hours", Duration::from_hours(1)),
+    ("d day days", Duration::from_hours(24)),
+    ("w wk wks week weeks", Duration::from_hours(7 * 24)),
+    ("M month months", Duration::from_secs(2_630_016)),
+    ("y yr yrs year years", Duration::from_secs(31_557_600)),
+];
+
+/// Parses a duration as rule files store it: the case of a unit matters, and nothing counts as ambiguous.
+#[must_use]
+pub fn read_exactly(text: &str) -> Option<Duration> {
+    if text == "0" {
+        return Some(Duration::ZERO);
+    }
+    let parts = parts(text.trim()).filter(|parts| !parts.is_empty())?;
+    parts
+        .into_iter()
+        .try_fold(Duration::ZERO, |sum, (number, unit)| sum.checked_add(length_of(number, unit)?))
+}
+
+fn length_of(number: &str, unit: &str) -> Option<Duration> {
+    let (_, unit) = UNITS.iter().find(|(names, _)| names.split(' ').any(|name| name == unit))?;
+    let number = number.replace(char::is_whitespace, "");
+    let (whole, fraction) = number.split_once('.').unwrap_or((&number, "0"));
+    let fraction_nanos = unit.as_nanos() * u128::from(fraction.parse::<u64>().ok()?);
+    let denominator = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+    let nanos = unit.as_nanos() * u128::from(whole.parse::<u64>().ok()?) + fraction_nanos / denominator;
+    let is_exact = fraction_nanos.is_multiple_of(denominator);
+    (is_exact && nanos <= Duration::MAX.as_nanos()).then(|| Duration::from_nanos_u128(nanos))
 }
 
 /// Splits a text into numbers, each with the letters that follow it.
@@ -261,6 +301,22 @@ mod tests {
         assert_eq!(plan("31536000").as_ref(), Ok(&year));
         assert!(plan("\"12m\"").unwrap_err().contains("ambiguous") && plan("-1").is_err());
         assert_eq!(postcard::from_bytes(&postcard::to_vec(&year).unwrap()), Ok(year));
+    }
+
+    #[test]
+    fn logged_rules_keep_their_durations() {
+        for (text, millis) in [
+            ("0", 0),
+            ("30m 1d", 88_200_000),
+            ("1 5s", 15_000),
+            ("0.5w1s1s", 302_402_000),
+            ("1M 1us999us", 2_630_016_001),
+        ] {
+            assert_eq!(read_exactly(text), Some(Duration::from_millis(millis)), "{text}");
+        }
+        for text in ["", "1", "1H", "1mo", ".5s", "1.s", "1.5.5s", "0.5ns", "99999999999999999y"] {
+            assert_eq!(read_exactly(text), None, "{text}");
+        }
     }
 
     proptest! {

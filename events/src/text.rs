@@ -1,4 +1,4 @@
-//! Tolerant decoding of text that users save, paste or type.
+//! Decoding of text that users save, paste or type.
 //!
 //! ```text
 //!   a file or pipe  ──▶ read_whole ──▶ its bytes, up to a size limit
@@ -17,11 +17,9 @@ use zeroize::Zeroizing;
 pub enum TextError {
     #[error("line {line} is not UTF-8: save the file as UTF-8 (a spreadsheet calls it \"CSV UTF-8\")")]
     NotUtf8 { line: usize },
-    #[error("it is damaged UTF-16 from line {line} on: save the file as UTF-8")]
-    DamagedUtf16 { line: usize },
-    #[error("it is UTF-32: save the file as UTF-8")]
-    Utf32,
-    #[error("it contains no text: check that this is the right file")]
+    #[error(
+        "it contains no text, or UTF-16 without a byte-order mark: check that this is the right file, and save it as UTF-8"
+    )]
     NoText,
 }
 
@@ -58,121 +56,39 @@ pub fn read_whole(reader: &mut dyn Read, size: u64, most: usize) -> io::Result<Z
     Err(too_large())
 }
 
-/// The text of a file: UTF-8, or UTF-16 as Windows programs save it, with or without a byte-order mark. Every line ends in a
-/// line feed, however it ended in the file.
+/// The text of a file: UTF-8, or UTF-16 with a byte-order mark. Every line ends in a line feed, however it ended in the
+/// file.
 ///
 /// The text may be secret: it is wiped when dropped, and no other copy is left.
 pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(TextError::Utf32),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
-        // Every user-written format begins with an ASCII character, so without a BOM its zero byte reveals the byte
-        // order.
-        [1..=0x7f, 0, rest @ ..] if !rest.starts_with(&[0]) => utf16(bytes, u16::from_le_bytes),
-        [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
-        _ => utf8(bytes),
+    let (text, is_malformed) = decode_lossy(bytes);
+    if text.contains('\0') {
+        return Err(TextError::NoText);
+    }
+    match text.lines().position(|line| line.contains(char::REPLACEMENT_CHARACTER)) {
+        Some(index) if is_malformed => Err(TextError::NotUtf8 { line: index + 1 }),
+        _ => Ok(text),
     }
 }
 
-/// Like [`decode`], but falls back to Windows-1252, the code page of old editors. Use it only for documents that are
-/// verified afterward, because text in another code page would be decoded incorrectly.
-pub fn decode_guessing(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
-    match decode(bytes) {
-        // A character takes at most three bytes in UTF-8.
-        Err(TextError::NotUtf8 { .. }) => {
-            Ok(with_line_feeds(bytes.iter().copied().map(of_windows), 3 * bytes.len()))
-        }
-        read => read,
-    }
+/// Like [`decode`], for PEM, whose comments may be in any encoding.
+#[must_use]
+pub fn decode_pem(bytes: &[u8]) -> Zeroizing<String> {
+    decode_lossy(bytes).0
 }
 
-/// Decodes a Windows-1252 byte. The five unused bytes become control characters, as in browsers.
-fn of_windows(byte: u8) -> char {
-    const CHARACTERS: [char; 32] = [
-        '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}',
-        '\u{90}', '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
-    ];
-    match byte {
-        0x80..=0x9f => CHARACTERS[usize::from(byte - 0x80)],
-        _ => char::from(byte),
+/// Also returns whether malformed bytes were replaced.
+fn decode_lossy(bytes: &[u8]) -> (Zeroizing<String>, bool) {
+    let (decoded, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let decoded = Zeroizing::new(decoded.into_owned());
+    // A growing string would leave copies of a secret in memory.
+    let mut text = Zeroizing::new(String::with_capacity(decoded.len()));
+    // A file that fills a partition is padded with zeros.
+    for line in decoded.trim_end_matches('\0').split_inclusive("\r\n") {
+        let line = line.strip_suffix('\n').filter(|line| line.ends_with('\r')).unwrap_or(line);
+        text.extend(line.chars().map(|letter| if letter == '\r' { '\n' } else { letter }));
     }
-}
-
-fn utf8(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
-    let text = std::str::from_utf8(bytes).map_err(|error| match is_binary(bytes) {
-        true => TextError::NoText,
-        false => TextError::NotUtf8 { line: line_of(&bytes[..error.valid_up_to()]) },
-    })?;
-    Ok(with_line_feeds(text.chars(), text.len()))
-}
-
-/// Whether non-UTF-8 bytes are binary data, such as an image or an archive. Trailing zeros may be partition padding.
-fn is_binary(bytes: &[u8]) -> bool {
-    let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-    bytes[..end].iter().any(|byte| matches!(byte, 0..=8))
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Zeroizing<String>, TextError> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    // A UTF-16 code unit takes at most three bytes in UTF-8.
-    let mut text = Zeroizing::new(String::with_capacity(3 * pairs.len()));
-    let damaged = |before: &str| TextError::DamagedUtf16 { line: line_of(before.as_bytes()) };
-    for read in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        match read {
-            Ok(letter) => text.push(letter),
-            Err(_) => return Err(damaged(&text)),
-        }
-    }
-    if !rest.is_empty() {
-        return Err(damaged(&text));
-    }
-    Ok(with_line_feeds(text.chars(), text.len()))
-}
-
-/// Preallocates the result, because a growing string would leave copies of a secret in memory.
-fn with_line_feeds(chars: impl Iterator<Item = char>, bytes: usize) -> Zeroizing<String> {
-    let mut text = Zeroizing::new(String::with_capacity(bytes));
-    let mut after_return = false;
-    for read in chars {
-        match read {
-            '\n' if after_return => {}
-            '\r' => text.push('\n'),
-            other => text.push(other),
-        }
-        after_return = read == '\r';
-    }
-    // A fixed-size partition is zero-padded, and old programs end a text with Ctrl-Z.
-    let end = text.trim_end_matches(['\0', '\u{1a}']).len();
-    text.truncate(end);
-    blank_fence(&mut text);
-    text
-}
-
-/// Blanks out the code fences around text that was copied from a Markdown page or a chat. Line numbers are preserved.
-fn blank_fence(text: &mut String) {
-    const FENCE: &str = "```";
-    let begin = text.len() - text.trim_start_matches(is_blank).len();
-    if !text[begin..].starts_with(FENCE) {
-        return;
-    }
-    let end = text[begin..].find('\n').map_or(text.len(), |at| begin + at);
-    text.replace_range(begin..end, &" ".repeat(end - begin));
-    let last = text.trim_end_matches(is_blank).len();
-    if text[..last].ends_with(FENCE) {
-        text.replace_range(last - FENCE.len()..last, "   ");
-    }
-}
-
-/// The one-based line number at the end of `before`.
-fn line_of(before: &[u8]) -> usize {
-    let ends = before.iter().enumerate().filter(|(at, byte)| match byte {
-        b'\n' => true,
-        b'\r' => before.get(at + 1) != Some(&b'\n'),
-        _ => false,
-    });
-    ends.count() + 1
+    (text, is_malformed)
 }
 
 /// Removes the trailing whitespace on lines, and the leading and trailing empty lines, that editors, mail clients and
@@ -186,31 +102,10 @@ pub fn tidy(text: &str) -> String {
     lines[first..end].iter().flat_map(|line| [*line, "\n"]).collect()
 }
 
-/// Replaces typographic spaces, quotation marks and (outside quoted strings) dashes with their ASCII forms. Word
-/// processors and web pages insert them. This is a fallback for a configuration that fails to parse.
+/// Replaces the typographic spaces and dashes in a cell or an argument with their ASCII forms.
 #[must_use]
-pub fn with_plain_signs(text: &str) -> Zeroizing<String> {
-    let mut plain = Zeroizing::new(String::with_capacity(text.len()));
-    let (mut quoted_by, mut is_escaped) = (None, false);
-    plain.extend(text.chars().map(|letter| {
-        let letter = match letter {
-            '\n' | '\t' => letter,
-            '\u{201c}'..='\u{201f}' => '"',
-            '\u{2018}'..='\u{201b}' => '\'',
-            _ if is_blank(letter) => ' ',
-            _ if quoted_by.is_none() && is_dash(letter) => '-',
-            _ => letter,
-        };
-        match letter {
-            '\n' => quoted_by = None,
-            '"' | '\'' if quoted_by == Some(letter) && !is_escaped => quoted_by = None,
-            '"' | '\'' if quoted_by.is_none() => quoted_by = Some(letter),
-            _ => {}
-        }
-        is_escaped = letter == '\\' && quoted_by == Some('"') && !is_escaped;
-        letter
-    }));
-    plain
+pub fn with_plain_signs(text: &str) -> String {
+    text.replace(is_blank, " ").replace(is_dash, "-")
 }
 
 /// Trims whitespace and invisible characters.
@@ -223,31 +118,6 @@ pub fn trim(text: &str) -> &str {
 #[must_use]
 pub fn bare(text: &str) -> &str {
     text.trim_matches(|letter| is_blank(letter) || is_quote(letter))
-}
-
-/// Repairs PEM text so that PEM parsers accept it: replaces typographic dashes with hyphens, and removes whitespace
-/// within the base64 and around lines. Text outside the PEM sections is unchanged.
-#[must_use]
-pub fn pem(text: &str) -> Zeroizing<String> {
-    const DASHES: &str = "-----";
-    let mut plain =
-        Zeroizing::new(String::with_capacity(text.len() + 2 * DASHES.len() * text.lines().count() + 1));
-    let mut is_within = false;
-    for line in text.lines() {
-        let name = trim(trim(line).trim_matches(is_dash));
-        let is_border =
-            name.len() < trim(line).len() && (name.starts_with("BEGIN ") || name.starts_with("END "));
-        if is_border {
-            is_within = name.starts_with("BEGIN ");
-            plain.extend([DASHES, name, DASHES]);
-        } else if is_within {
-            plain.extend(line.chars().filter(|letter| !is_blank(*letter)));
-        } else {
-            plain.push_str(line);
-        }
-        plain.push('\n');
-    }
-    plain
 }
 
 /// Whether this is a space of any width, a line ending, or a zero-width character.
@@ -321,44 +191,23 @@ mod tests {
     }
 
     #[test]
-    fn a_markdown_fence_around_pasted_text_is_stripped() {
-        let read = |text: &str| decode(text.as_bytes()).unwrap().to_string();
-        assert_eq!(read("```toml\na = 1\r\n```\n"), "       \na = 1\n   \n");
-        assert_eq!(read("\n``` \na"), "\n    \na");
-        assert_eq!(read("a\n```"), "a\n```");
-        assert_eq!(read("```"), "   ");
-    }
-
-    #[test]
     fn partition_padding_after_the_text_is_ignored() {
-        assert_eq!(decode(b"{\"a\":1}\n\x1a\0\0\0").unwrap().as_str(), "{\"a\":1}\n");
+        assert_eq!(decode(b"{\"a\":1}\n\0\0\0").unwrap().as_str(), "{\"a\":1}\n");
     }
 
     #[test]
-    fn utf16_without_a_bom_is_detected_by_its_first_character() {
-        for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-            assert_eq!(decode(&utf16_of("code,reason\r\nä", bytes)).unwrap().as_str(), "code,reason\nä");
+    fn a_malformed_text_is_refused_with_its_cause() {
+        for (bytes, error) in [
+            (&b"one\r\ntwo\rthree\nM\xfcnchen"[..], TextError::NotUtf8 { line: 4 }),
+            (b"\xff\xfea\0\n\0b", TextError::NotUtf8 { line: 2 }),
+            (b"M\xfcnchen\0\0\0", TextError::NotUtf8 { line: 1 }),
+            (b"\xff\xfe\0\0a\0\0\0", TextError::NoText),
+            (b"\x89PNG\r\n\x1a\n\0\0\0\r", TextError::NoText),
+            (&utf16_of("code,reason", u16::to_le_bytes), TextError::NoText),
+            (&utf16_of("code,reason", u16::to_be_bytes), TextError::NoText),
+        ] {
+            assert_eq!(decode(bytes), Err(error));
         }
-    }
-
-    #[test]
-    fn a_malformed_text_is_refused_with_its_line_number() {
-        let said = |bytes: &[u8]| decode(bytes).unwrap_err().to_string();
-        assert!(
-            said(b"one\r\ntwo\rthree\nM\xfcnchen").starts_with("line 4 is not UTF-8: save the file as UTF-8")
-        );
-        assert!(said(b"\xff\xfea\0\n\0b").contains("from line 2 on"));
-        assert!(said(b"\xff\xfe\0\0a\0\0\0").contains("UTF-32"));
-        assert!(said(b"\x89PNG\r\n\x1a\n\0\0\0\r").contains("no text"));
-        assert!(said(b"M\xfcnchen\0\0\0").starts_with("line 1"));
-    }
-
-    #[test]
-    fn a_document_in_a_legacy_encoding_is_read_if_it_is_verified_afterwards() {
-        let read = |bytes: &[u8]| decode_guessing(bytes).unwrap().to_string();
-        assert_eq!(read(b"\x97 M\xfcnchen \x80\r\n"), "— München €\n");
-        assert_eq!(read("— München €\r\n".as_bytes()), "— München €\n");
-        assert!(decode_guessing(b"\x89PNG\r\n\x1a\n\0\0\0\r").is_err());
     }
 
     #[test]
@@ -366,24 +215,6 @@ mod tests {
         assert_eq!(tidy("\n \none \n\n  two\n\n\u{a0}\n"), "one\n\n  two\n");
         assert_eq!(tidy("one"), "one\n");
         assert_eq!(tidy(" \n"), "");
-    }
-
-    #[test]
-    fn typographic_characters_are_replaced_by_plain_ones() {
-        let pasted = "name\u{a0}= \u{201c}a b\u{201d}\u{200b}\n\tkey = \u{2018}c\u{2019}";
-        assert_eq!(with_plain_signs(pasted).as_str(), "name = \"a b\" \n\tkey = 'c'");
-        let pasted =
-            "[scenario.a\u{2011}b]\nsays = \u{201c}it \\\"is\\\" 3\u{2013}4\u{201d}\nleast = \u{2212}1";
-        let read = "[scenario.a-b]\nsays = \"it \\\"is\\\" 3\u{2013}4\"\nleast = -1";
-        assert_eq!(with_plain_signs(pasted).as_str(), read);
-    }
-
-    #[test]
-    fn pem_text_changed_by_a_word_processor_is_normalized() {
-        let saved = "A key \u{2013} public\n \u{2014}\u{2013}\u{2014} BEGIN PUBLIC KEY \u{2014}-\u{a0}\n MH\u{a0}Yw\u{200b}EA \n\n-----END PUBLIC KEY-----";
-        let read = "A key \u{2013} public\n-----BEGIN PUBLIC KEY-----\nMHYwEA\n\n-----END PUBLIC KEY-----\n";
-        assert_eq!(pem(saved).as_str(), read);
-        assert_eq!(pem(read).as_str(), read);
     }
 
     #[test]

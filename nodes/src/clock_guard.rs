@@ -13,8 +13,8 @@
 use events::limits::LOG_PAUSE_MILLIS;
 use events::time::Timestamp;
 use events::vocabulary::ClockJumpDoubted;
-use platform::clock::Clock;
 use parking_lot::Mutex;
+use platform::clock::Clock;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

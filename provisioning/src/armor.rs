@@ -11,11 +11,11 @@
 
 use events::armored::{self, ArmoredError};
 use events::identity::key::{PublicKey, SigningKey};
-use protocol::trust_bundle;
-use protocol::update::{OFFER_TEXT_FIRST_LINE, OFFER_TEXT_LABEL};
 use p384::SecretKey;
 use p384::elliptic_curve::sec1::ToSec1Point;
 use p384::pkcs8::{DecodePrivateKey, DecodePublicKey, EncodePrivateKey, EncodePublicKey, LineEnding};
+use protocol::trust_bundle;
+use protocol::update::{OFFER_TEXT_FIRST_LINE, OFFER_TEXT_LABEL};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -168,14 +168,9 @@ mod tests {
         let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let rewrapped = text.replace("\nMH", "\n\n  M\nH");
         assert_ne!(rewrapped, text);
-        let typeset = text.replace("--", "\u{2013}");
-        for saved in [
-            format!("\n{text}\n\n").into_bytes(),
-            windows.into_bytes(),
-            utf16,
-            rewrapped.into_bytes(),
-            typeset.into_bytes(),
-        ] {
+        for saved in
+            [format!("\n{text}\n\n").into_bytes(), windows.into_bytes(), utf16, rewrapped.into_bytes()]
+        {
             let read = public_key(Kind::FactoryPublicKey, Path::new("k"), &saved);
             assert_eq!(read.unwrap(), key().public());
         }

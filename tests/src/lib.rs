@@ -6,12 +6,12 @@ pub mod attacked;
 pub mod team;
 pub mod wait;
 
-use std::path::{Path, PathBuf};
-use std::time::Duration;
-use tempfile::TempDir;
 use ops_demo::dev::DevPlan;
 use ops_demo::dev::stage::{Stage, set_up};
 use ops_demo::programs::{Fetch, Programs, find_nats_server};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tempfile::TempDir;
 // Only the container suite needs it, but a dev-dependency cannot be optional.
 #[cfg(feature = "containers")]
 use testcontainers as _;

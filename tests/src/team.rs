@@ -5,15 +5,15 @@ use anyhow::{Context as _, Result, ensure};
 use nodes::config::TokenDigest;
 use nodes_client::context::Context;
 use nodes_client::files::{read_text, write_secret};
+use ops_demo::children::{Child, spawn};
+use ops_demo::cluster::members::DevCluster;
+use ops_demo::cluster::{LocalCluster, LocalPlan, nats};
 use reqwest::header::{COOKIE, HeaderMap, LOCATION, ORIGIN, SET_COOKIE};
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use ops_demo::children::{Child, spawn};
-use ops_demo::cluster::members::DevCluster;
-use ops_demo::cluster::{LocalCluster, LocalPlan, nats};
 
 const PATIENCE: Duration = Duration::from_secs(90);
 /// The name of the console's own token.

@@ -1,7 +1,7 @@
 //! Polling for the system tests. Each function panics if its condition is still false after two minutes.
 
-use std::time::{Duration, Instant};
 use ops_demo::wait::load_note;
+use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const INTERVAL: Duration = Duration::from_millis(100);

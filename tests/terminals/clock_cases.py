@@ -290,7 +290,8 @@ def slow_case_update_after_jump():
     if released := os.environ.get("MUSTER_RELEASED"):
         case_restore_after_jump(released)
     else:
-        print("SKIPPED: MUSTER_RELEASED is not set")
+        with open(os.environ.get("MUSTER_SKIPS", "/dev/stderr"), "a") as skips:
+            print("update_after_jump: MUSTER_RELEASED is not set", file=skips)
 
 
 def case_restore_with_clock_behind():

@@ -213,7 +213,7 @@ impl Config {
         let mut config: Config = nodes_client::files::load_toml(path)?;
         if let Err((field, expected)) = config.check() {
             // A key in a field's name has double quotes.
-            let text = nodes_client::files::read_toml(path)?.replace('\'', "\"");
+            let text = nodes_client::files::read_text(path)?.replace('\'', "\"");
             let line = fileio::toml_text::line_of(&text, &field);
             return Err(nodes_client::exit::usage(format!(
                 "{}, line {line}: `{field}` must be {expected}",

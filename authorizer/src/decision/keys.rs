@@ -14,8 +14,8 @@ use events::identity::key::PublicKey;
 use events::ids::ClusterId;
 use events::license::KeyThumbprint;
 use events::time::Timestamp;
-use protocol::trust_bundle::SignedBundle;
 use nodes_api::{AuthorizerKey, AuthorizerKeys};
+use protocol::trust_bundle::SignedBundle;
 use serde_json::{Value, json};
 
 /// The DER encoding of a P-384 `SubjectPublicKeyInfo`, up to its point (RFC 5480).

@@ -8,8 +8,8 @@ use crate::decision::{NONCE_RANDOM_BYTES, NONCE_SECONDS, RENEWALS_BYTES_MAX, Ref
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::{Body as _, Incoming};
 use hyper::{Method, Request, StatusCode};
-use platform::entropy::{Entropy as _, OsEntropy};
 use percent_encoding::percent_decode_str;
+use platform::entropy::{Entropy as _, OsEntropy};
 use serde_json::json;
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Threads that verify the signatures of session requests. They run at a lower priority, so that checks never wait behind them.
 
 use crate::decision::{Authorizer, PendingSession, Refusal, SessionGrant};
-use platform::clock::Clock;
 use parking_lot::{Condvar, Mutex};
+use platform::clock::Clock;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::oneshot;

@@ -16,16 +16,16 @@ use super::phase::Phase;
 use super::plan;
 use super::saved::SavedActivation;
 use super::session;
+use events::ids::LogIndex;
+use events::license::ActivationCode;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::{DirectiveId, OperationKind};
 use protocol::envelope::activation::key_set_of;
 use protocol::envelope::answer::GrantBody;
 use protocol::envelope::{
     ActivationBody, Answer, ExporterSecret, PreparedActivation, Ticket, after_activation,
     open_activation_answer, seal_activation,
 };
-use events::ids::LogIndex;
-use events::license::ActivationCode;
-use events::vocabulary::rejection::RejectionReason;
-use events::vocabulary::shared::{DirectiveId, OperationKind};
 
 #[derive(Debug)]
 pub(super) struct Activating {

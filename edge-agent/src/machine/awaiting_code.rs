@@ -8,8 +8,8 @@ use super::exchange::Exchange;
 use super::hello::{Hello, Purpose};
 use super::phase::Phase;
 use super::settings::INTERVAL_MILLIS_MIN;
-use protocol::envelope::DeviceStatus;
 use events::vocabulary::challenge::extensions::READS_SERVICE_NOTICES;
+use protocol::envelope::DeviceStatus;
 
 /// The pause between two requests is at most this, and at most half the heartbeat interval.
 const POLL_MILLIS_MAX: u64 = 30_000;

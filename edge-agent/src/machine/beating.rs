@@ -16,13 +16,13 @@ use super::hello::{Hello, Purpose};
 use super::now::Now;
 use super::phase::Phase;
 use super::settings::{INTERVAL_MILLIS_MAX, INTERVAL_MILLIS_MIN};
-use protocol::envelope::heartbeat::{HeartbeatHead, RequestDigest};
-use protocol::envelope::{HeartbeatStatus, SessionKeys, UnknownDirective, VerdictBody, VerdictTrailer};
 use events::ids::{Epoch, LogIndex, Sequence};
 use events::service::ServiceNotice;
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::rejection::RejectionReason;
+use protocol::envelope::heartbeat::{HeartbeatHead, RequestDigest};
+use protocol::envelope::{HeartbeatStatus, SessionKeys, UnknownDirective, VerdictBody, VerdictTrailer};
 
 /// An epoch with fewer heartbeats than this counts as short-lived.
 const MATURE_HEARTBEATS: Sequence = Sequence(32);

@@ -11,12 +11,12 @@
 mod script;
 
 use super::saved::{SavedSession, SavedState};
-use protocol::envelope::{Directive, HeartbeatStatus, SuiteSet};
 use events::ids::{DeviceId, Epoch, Generation};
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{DirectiveId, Factor, Factors, Legitimacy, OperationKind, Suite};
+use protocol::envelope::{Directive, HeartbeatStatus, SuiteSet};
 use script::{Script, World};
 use serde_json::{Value, json};
 use std::path::Path;

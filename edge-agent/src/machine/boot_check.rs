@@ -6,7 +6,6 @@
 
 use super::effects::Standing;
 use super::unread::HardwareSource;
-use protocol::envelope::TamperReport;
 use events::identity::fingerprint::{Component, Fingerprint};
 use events::identity::key::{DeviceKey, PreSharedKey, PublicKey};
 use events::identity::lot::{LotFirmware, TamperKey};
@@ -16,6 +15,7 @@ use events::ids::{DeviceId, LotId, RecordDigest};
 use events::vocabulary::provisioning::ComponentDigest;
 use events::vocabulary::rejection::TamperReason;
 use events::vocabulary::shared::ComponentKind;
+use protocol::envelope::TamperReport;
 use std::fmt;
 
 /// The terminal's identity, derived from a decrypted record. The seed itself is erased immediately.

@@ -4,9 +4,9 @@
 use super::core::Core;
 use super::effects::AgentEvent;
 use super::now::Now;
-use protocol::envelope::Directive;
 use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
+use protocol::envelope::Directive;
 
 /// What the phase that received the directive must do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,13 +2,13 @@
 
 use super::UpdateEvent;
 use bytes::Bytes;
-use protocol::envelope::HeartbeatStatus;
 use events::ids::{BootId, Epoch, Generation, LogIndex, Sequence};
 use events::license::ActivationCode;
 use events::time::Timestamp;
 use events::vocabulary::hardware_key::KeyFailure;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{DirectiveId, Legitimacy, OperationKind, Suite};
+use protocol::envelope::HeartbeatStatus;
 use zeroize::Zeroizing;
 
 /// Identifies a request and its answers. Counts up from 1 within a boot.

@@ -7,9 +7,9 @@ use super::effects::{RequestId, TransmitKind};
 use super::exchange::Exchange;
 use super::phase::Phase;
 use super::resuming::Resuming;
+use events::license::ActivationCode;
 use protocol::envelope::signed_request::split_announcement;
 use protocol::envelope::{RestoreNotice, Ticket};
-use events::license::ActivationCode;
 
 /// What the ticket is for.
 #[derive(Debug)]

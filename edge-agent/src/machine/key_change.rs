@@ -11,10 +11,10 @@ use super::known_time::KnownTime;
 use super::license;
 use super::saved_keys::{SavedKeys, UNKNOWN_SET};
 use super::settings::CLOCK_SLACK_MILLIS;
-use protocol::envelope::activation::key_set_of;
 use events::identity::key::PublicKey;
 use events::license::token;
 use events::time::Timestamp;
+use protocol::envelope::activation::key_set_of;
 
 impl Core {
     /// Brings the state in line with the pinned keys. Returns whether they have changed.

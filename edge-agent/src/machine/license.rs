@@ -5,13 +5,13 @@ use super::core::Core;
 use super::effects::{AgentEvent, Standing};
 use super::now::Now;
 use super::phase::Phase;
-use protocol::envelope::GrantBody;
 use events::identity::key::{PublicKey, Signature};
 use events::ids::AppName;
 use events::license::proof::NONCE_BYTES;
 use events::license::{Claims, KeyThumbprint, LicenseRefusal, ProofStatement, TokenError, token};
 use events::service::ServiceReason;
 use events::time::Timestamp;
+use protocol::envelope::GrantBody;
 
 /// The license token, and the proof that this terminal holds the key that the token is bound to.
 #[derive(Clone, Debug, PartialEq, Eq)]

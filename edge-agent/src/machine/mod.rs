@@ -87,12 +87,12 @@ use self::known_time::KnownTime;
 use self::phase::Phase;
 use self::saved::SavedState;
 use self::spooling::SpoolTimers;
-use protocol::envelope::UpdateReport;
 use events::ids::{BootId, DeviceId};
 use events::keyring::ClusterPublic;
 use events::time::Timestamp;
-use protocol::update::UpdateFailure;
 use events::vocabulary::shared::Legitimacy;
+use protocol::envelope::UpdateReport;
+use protocol::update::UpdateFailure;
 use rand_core::CryptoRng;
 use std::sync::Arc;
 

@@ -14,12 +14,12 @@ use super::core::{Core, World};
 use super::effects::AgentEvent;
 use super::license;
 use super::settings::CLOCK_SLACK_MILLIS;
-use protocol::envelope::GrantBody;
-use protocol::envelope::ticket::encode_hello;
-use protocol::envelope::{Header, MessageKind, RestoreNotice, Ticket};
 use events::ids::Generation;
 use events::time::Timestamp;
 use events::vocabulary::challenge::extensions::{HAS_HARDWARE_KEY, READS_RESTORE_NOTICES};
+use protocol::envelope::GrantBody;
+use protocol::envelope::ticket::encode_hello;
+use protocol::envelope::{Header, MessageKind, RestoreNotice, Ticket};
 
 /// A verified restore notice, which is pending until the next sealed reply.
 #[derive(Clone, Copy)]

@@ -24,13 +24,13 @@ use super::phase::Phase;
 use super::plan;
 use super::saved::{SavedSession, SavedState};
 use super::session;
+use events::ids::LogIndex;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::Legitimacy;
 use protocol::envelope::answer::GrantBody;
 use protocol::envelope::refusal::split_proof;
 use protocol::envelope::resume::{ResumeBody, ResumeHead};
 use protocol::envelope::{Answer, ResumptionSecret, Ticket, after_resume, open_resume_answer, seal_resume};
-use events::ids::LogIndex;
-use events::vocabulary::rejection::RejectionReason;
-use events::vocabulary::shared::Legitimacy;
 
 pub(super) struct Resuming {
     exchange: Exchange,

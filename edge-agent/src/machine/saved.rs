@@ -18,13 +18,13 @@ use super::service::ShownService;
 use super::spool::Spool;
 use events::case_notice::CaseNotice;
 use events::case_number::CaseNumber;
-use protocol::envelope::SuiteSet;
 use events::identity::key::PublicKey;
 use events::ids::{BootId, DeviceId, Epoch, Generation};
 use events::limits::SPOOL_BODIES_MAX;
 use events::service::ServiceNotice;
 use events::time::Timestamp;
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, Suite};
+use protocol::envelope::SuiteSet;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 

@@ -4,11 +4,11 @@ use super::core::{Core, Refusals, World};
 use super::effects::{AgentEvent, SessionOrigin};
 use super::license;
 use super::saved::SavedSession;
+use events::ids::DeviceId;
+use events::spread::SPREAD_MILLIS_MAX;
 use protocol::envelope::answer::GrantBody;
 use protocol::envelope::session::EpochBinding;
 use protocol::envelope::{ResumptionSecret, SessionKeys, SuiteSet};
-use events::ids::DeviceId;
-use events::spread::SPREAD_MILLIS_MAX;
 
 /// The grant has a suite that this terminal did not offer. The agent refuses it, although it is sealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

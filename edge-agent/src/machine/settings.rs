@@ -1,11 +1,11 @@
 //! The settings that an operator may change. The defaults suit a fleet of a million terminals.
 
-use protocol::envelope::SuiteSet;
 use events::identity::key::PublicKey;
 use events::vocabulary::challenge::abilities::{ANSWERS_CHALLENGES, SHOWS_WORDS, SPREADS_LOGINS};
 use events::vocabulary::challenge::extensions::{
     READS_LICENSE_END, READS_REFUSAL_PROOFS, READS_RESTORE_NOTICES, READS_SERVICE_NOTICES,
 };
+use protocol::envelope::SuiteSet;
 
 /// All durations are milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]

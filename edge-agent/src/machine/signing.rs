@@ -11,11 +11,11 @@ use super::exchange::Exchange;
 use super::now::Now;
 use super::phase::Phase;
 use bytes::Bytes;
-use protocol::envelope::signed_request::{SignedRequest, open_key_refusal, statement};
 use events::identity::hardware_key::{HardwareKey, HardwareSignature, MessageDigest, digest_of};
 use events::service::{CustomerAction, ServiceNotice, ServiceReason};
 use events::time::Timestamp;
 use events::vocabulary::hardware_key::KeyFailure;
+use protocol::envelope::signed_request::{SignedRequest, open_key_refusal, statement};
 use rand_core::CryptoRng;
 
 /// After a hardware key refusal, the next attempt waits between one and two times this many milliseconds. A terminal

@@ -10,8 +10,8 @@ use super::now::Now;
 use super::settings::CLOCK_SLACK_MILLIS;
 use super::spool::EVIDENCE;
 use events::time::Timestamp;
-use protocol::update::with_failure;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
+use protocol::update::with_failure;
 
 /// The interval before the first grant.
 const INTERVAL_MILLIS: u64 = 60_000;

@@ -7,11 +7,11 @@ use super::hello::{Hello, Purpose};
 use super::now::Now;
 use super::phase::Phase;
 use super::plan;
-use protocol::envelope::{Pins, SuiteSet};
 use events::identity::key::PublicKey;
 use events::keyring::ClusterPublic;
 use events::license::ActivationCode;
 use events::vocabulary::challenge::extensions::READS_TRUST_BUNDLES;
+use protocol::envelope::{Pins, SuiteSet};
 use rand_core::CryptoRng;
 use std::sync::Arc;
 

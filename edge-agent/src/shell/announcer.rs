@@ -4,9 +4,9 @@ use super::config::Config;
 use crate::hooks::{HookQueue, Notice, Occasion, TerminalStanding};
 use crate::machine::{AgentEvent, Machine, ShownCase};
 use crate::update::{Updater, offer_variables};
-use protocol::update::Offer;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
 use fileio::atomic_file::replace_unsynced;
+use protocol::update::Offer;
 use std::io;
 use std::path::{Path, PathBuf};
 

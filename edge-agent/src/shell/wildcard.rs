@@ -8,29 +8,13 @@ pub fn only_match(pattern: &Path) -> io::Result<PathBuf> {
     if !pattern.to_string_lossy().contains('*') || pattern.exists() {
         return Ok(pattern.to_owned());
     }
-    let mut found = vec![PathBuf::new()];
-    for part in pattern {
-        let wanted = part.to_string_lossy();
-        if !wanted.contains('*') {
-            found.iter_mut().for_each(|path| path.push(part));
-            continue;
-        }
-        let entries =
-            found.iter().flat_map(|folder| Path::new(".").join(folder).read_dir()).flatten().flatten();
-        let matching = entries.filter(|entry| matches(&wanted, &entry.file_name().to_string_lossy()));
-        found = matching.map(|entry| entry.path()).collect();
-    }
-    found.retain(|path| path.exists());
+    let literals = Vec::from_iter(pattern.to_string_lossy().split('*').map(glob::Pattern::escape));
+    let paths = glob::glob(&literals.join("*")).map_err(io::Error::other)?;
+    let mut found = Vec::from_iter(paths.flatten().filter(|path| path.exists()));
     match found.len() {
         0 | 1 => found.pop().ok_or_else(|| io::Error::new(ErrorKind::NotFound, "no file matches")),
         several => Err(io::Error::other(format!("{several} files match"))),
     }
-}
-
-fn matches(pattern: &str, name: &str) -> bool {
-    let Some((before, after)) = pattern.split_once('*') else { return pattern == name };
-    let Some(rest) = name.strip_prefix(before) else { return false };
-    (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|end| matches(after, end))
 }
 
 #[cfg(test)]

@@ -3,10 +3,10 @@
 use super::job::{Job, Source, Step};
 use crate::platform::flash::Flash;
 use crate::platform::state_file::{StateFile, StateFileError, read_only};
-use protocol::envelope::UpdateReport;
 use events::ids::RolloutId;
-use protocol::update::{Offer, TerminalPlan, UpdateFailure};
 use postcard::SerializerError;
+use protocol::envelope::UpdateReport;
+use protocol::update::{Offer, TerminalPlan, UpdateFailure};
 use serde::{Deserialize, Serialize};
 use std::convert::Infallible;
 

@@ -21,10 +21,10 @@ use describing::Undescribed;
 use download_notes::{DownloadNotes, words_of};
 use events::ids::RolloutId;
 use events::limits::UPDATE_OFFER_BYTES_MAX;
+use events::vocabulary::shared::DirectiveId;
 use protocol::update::{
     Offer, REPORT_ACKNOWLEDGEMENT, TerminalPlan, UpdateAnswer, UpdateFailure, UpdateRequest, offer_in_file,
 };
-use events::vocabulary::shared::DirectiveId;
 use reporting::ReportBackoff;
 use std::collections::VecDeque;
 use std::path::PathBuf;

@@ -170,7 +170,7 @@ fn swupdate_targets_the_inactive_copy_and_uses_a_shared_temporary_directory() {
 #[test]
 fn systemd_verifies_the_unit() {
     if Command::new("systemd-analyze").arg("--version").output().is_err() {
-        eprintln!("SKIPPED: systemd-analyze is not installed; the unit was parsed only");
+        testkit::skip("systemd-analyze is not installed; the unit was parsed only");
         return;
     }
     // The binary has a different path here than on a terminal.

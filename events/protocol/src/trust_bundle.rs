@@ -1,8 +1,8 @@
 //! The signed document that gives terminals new cluster keys, NATS URLs and CAs (protocol.md 6.6), and the request for
 //! it (4.12).
 
-use events::armored::{self, ArmoredError};
 use crate::envelope::{Header, MessageKind, PROTOCOL_VERSION, Pins, SuiteSet};
+use events::armored::{self, ArmoredError};
 use events::identity::key::{PublicKey, Signature, SigningKey};
 use events::ids::{ClusterId, DeviceId};
 use events::keyring::{ClusterPublic, HpkePublicKey};

@@ -1,8 +1,5 @@
 //! Activation from encryption to verification, and what each check rejects (protocol.md rules 1, 15, 16, 17).
 
-use protocol::envelope::session::EpochBinding;
-use protocol::envelope::ticket::TicketError;
-use protocol::envelope::*;
 use events::identity::key::{DeviceSeed, PublicKey};
 use events::ids::{BootId, ClusterId, Epoch, Generation, RecordDigest};
 use events::keyring::Keyring;
@@ -13,6 +10,9 @@ use events::vocabulary::provisioning::ComponentDigest;
 use events::vocabulary::shared::{ComponentKind, Suite};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::ticket::TicketError;
+use protocol::envelope::*;
 
 struct World {
     keyring: Keyring,

@@ -1,15 +1,15 @@
 //! Test vectors of hardware keys: `vectors/hardware_key.json`. They wrap requests of `vectors/envelope.json`.
 
 use data_encoding::HEXLOWER;
-use protocol::envelope::Refusal;
-use protocol::envelope::refusal::append_proof;
-use protocol::envelope::signed_request::{SignedRequest, encode_key_refusal, statement};
 use events::identity::hardware_key::{SoftwareKey, digest_of};
 use events::identity::key::PreSharedKey;
 use events::license::ProofStatement;
 use events::time::Timestamp;
 use events::vocabulary::hardware_key::KeyFailure;
 use events::vocabulary::rejection::RejectionReason;
+use protocol::envelope::Refusal;
+use protocol::envelope::refusal::append_proof;
+use protocol::envelope::signed_request::{SignedRequest, encode_key_refusal, statement};
 use serde_json::{Value, json};
 
 const KEY_SEED: &[u8] = b"the hardware key of the test vectors";

@@ -3,20 +3,20 @@
 
 #![allow(clippy::disallowed_methods, reason = "a test that reads sources; the library touches no file")]
 
-use protocol::envelope::header::DownHeader;
-use protocol::envelope::{
-    Header, HeartbeatStatus, MessageKind, Refusal, Ticket, activation, heartbeat, resume, tamper, ticket,
-    verdict,
-};
 use events::identity::certificate::CERTIFICATE_BYTES;
 use events::identity::otp::{OtpProfile, RECORD_BYTES, SLOT_BYTES};
 use events::ids::DeviceId;
 use events::license::LicenseRefusal;
 use events::limits;
-use protocol::update::{REQUEST_BYTES, UpdateFailure, UpdateRefusal};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use events::vocabulary::shared::{ComponentKind, Factor, Legitimacy, OperationKind, Suite};
+use protocol::envelope::header::DownHeader;
+use protocol::envelope::{
+    Header, HeartbeatStatus, MessageKind, Refusal, Ticket, activation, heartbeat, resume, tamper, ticket,
+    verdict,
+};
+use protocol::update::{REQUEST_BYTES, UpdateFailure, UpdateRefusal};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

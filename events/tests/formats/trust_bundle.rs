@@ -1,16 +1,18 @@
 //! Trust bundles, and their test vectors: `vectors/trust_bundle.json`.
 
 use data_encoding::HEXLOWER;
-use protocol::envelope::{HeartbeatStatus, Pins, RequestDigest, ResumptionSecret, VerdictBody, VerdictTrailer};
 use events::identity::key::SigningKey;
 use events::ids::{ClusterId, DeviceId, Epoch};
 use events::keyring::{ClusterPublic, HpkePublicKey};
 use events::service::ServiceNotice;
 use events::time::Timestamp;
+use events::vocabulary::shared::{Factors, Legitimacy, Suite};
+use protocol::envelope::{
+    HeartbeatStatus, Pins, RequestDigest, ResumptionSecret, VerdictBody, VerdictTrailer,
+};
 use protocol::trust_bundle::{
     BundleError, RegionEndpoints, SignedBundle, TrustBundle, encode_request, encode_response,
 };
-use events::vocabulary::shared::{Factors, Legitimacy, Suite};
 use serde_json::{Value, json};
 
 const CLUSTER: ClusterId = ClusterId::from_bytes([0x31; 16]);

@@ -38,7 +38,7 @@ mod tests {
         let (keyring, token) = (folder.path().join("keyring.json"), folder.path().join("token"));
         fs::write(&keyring, "old").unwrap();
         if [folder.path(), &keyring].iter().any(|path| chown(path, Some(990), Some(991)).is_err()) {
-            return eprintln!("skipped: needs root");
+            return testkit::skip("needs root");
         }
         [&keyring, &token].iter().for_each(|path| replace(path, b"new", 0o600).unwrap());
         let owner = |path: &Path| path.metadata().map(|file| (file.uid(), file.gid())).unwrap();

@@ -1,7 +1,7 @@
-//! Reads user-written text files in any common encoding.
+//! Reads user-written text files.
 
 use events::limits::FILE_BYTES_MAX;
-use events::text::{TextError, decode, decode_guessing, pem, read_whole};
+use events::text::{TextError, decode, decode_pem, read_whole};
 use std::fs::File;
 use std::io::{Error, ErrorKind, Read};
 use std::path::Path;
@@ -23,10 +23,9 @@ pub fn read_text(path: &Path) -> std::io::Result<Zeroizing<String>> {
     decode(&read_bytes(path)?).map_err(no_text)
 }
 
-/// Reads a PEM file, and repairs it with [`pem`]. Its comments may be in any encoding.
+/// Reads a PEM file. Its comments may be in any encoding.
 pub fn read_pem(path: &Path) -> std::io::Result<Zeroizing<String>> {
-    let text = decode_guessing(&read_bytes(path)?).map_err(no_text)?;
-    Ok(pem(&text))
+    Ok(decode_pem(&read_bytes(path)?))
 }
 
 /// Reads text from a reader, such as standard input.

@@ -1,7 +1,7 @@
 //! Parses a user-written TOML configuration. An error gives the line, column and field. It does not quote the line,
 //! which may contain a password.
 
-use events::text::with_plain_signs;
+use events::text::{is_blank, is_dash, is_quote};
 use serde::de::DeserializeOwned;
 
 /// The location and cause of a parse error. Lines and columns count from 1.
@@ -14,10 +14,8 @@ pub struct TomlError {
     pub why: String,
 }
 
-/// Parses `text`. Typographic spaces and quotation marks from a web page or a word processor are treated as ASCII ones.
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, TomlError> {
-    toml::from_str(text)
-        .or_else(|error| toml::from_str(&with_plain_signs(text)).map_err(|_| TomlError::new(text, &error)))
+    toml::from_str(text).map_err(|error| TomlError::new(text, &error))
 }
 
 /// The line number of a field. Falls back to the line of its table, and then to 1.
@@ -44,10 +42,7 @@ impl TomlError {
         let is_whole_text = before.is_empty() && error.message().starts_with("missing field");
         let field = key_of(written).map(|key| dotted(table, key));
         let field = field.or_else(|| table_of(written).map(str::to_owned)).filter(|_| !is_whole_text);
-        let why = match written.trim_end().ends_with(';') && !written.contains('#') {
-            true => "lines in this file must not end with `;`".to_owned(),
-            false => in_plain_words(error.message().trim()),
-        };
+        let why = mistake_in(written).unwrap_or_else(|| in_plain_words(error.message().trim()));
         TomlError { line, column, field, why }
     }
 }
@@ -66,6 +61,24 @@ impl std::fmt::Display for TomlError {
 }
 
 impl std::error::Error for TomlError {}
+
+/// Names what word processors, chats and other formats leave in a line, because the parser's message would mislead.
+fn mistake_in(line: &str) -> Option<String> {
+    let syntax = line.split(['#', '"', '\'']).next()?;
+    let is_typographic =
+        |sign: &char| !sign.is_ascii() && (is_quote(*sign) || is_dash(*sign) || is_blank(*sign));
+    if let Some(sign) = syntax.chars().find(is_typographic) {
+        let number = u32::from(sign);
+        return Some(format!(
+            "U+{number:04X} is a typographic quotation mark, dash or space; type a plain one"
+        ));
+    }
+    if syntax.trim_start().starts_with("```") {
+        return Some("this is a Markdown code fence; remove it".to_owned());
+    }
+    (line.trim_end().ends_with(';') && !line.contains('#'))
+        .then(|| "lines in this file must not end with `;`".to_owned())
+}
 
 fn in_plain_words(message: &str) -> String {
     match message.rsplit_once(", expected ") {
@@ -126,8 +139,8 @@ mod tests {
     }
 
     #[test]
-    fn text_pasted_from_a_web_page_is_parsed() {
-        let config: Config = parse(&TEXT.replace(' ', "\u{a0}")).unwrap();
+    fn a_valid_text_is_parsed() {
+        let config: Config = parse(TEXT).unwrap();
         assert_eq!((config.node, config.raft["heartbeat_ms"], config.members[0]["id"]), (1, 5, 1));
     }
 
@@ -136,6 +149,9 @@ mod tests {
         for (right, wrong, place, why) in [
             ("= 5", "= \"5\"", "line 5, column 16: field `raft.heartbeat_ms`: ", "whole number such as 12"),
             ("= 5", "= -5", "line 5, column 16: field `raft.heartbeat_ms`: ", "not negative"),
+            ("= 5", "=\u{a0}5", "line 5, ", "U+00A0"),
+            ("= 5", "= \u{201c}5\u{201d}", "line 5, ", "U+201C"),
+            ("node = 1", "```toml\nnode = 1", "line 1, ", "code fence"),
             ("id = 1", "id = 1;", "line 7, ", "field `members.id`: lines in this file must not end with `;`"),
             ("id = 1", "id = 1\nid = 2", "line 8, column 1: field `members.id`: ", "set twice"),
             ("node = 1", "token = 1", "line 1, column 1: missing field", "`node`"),

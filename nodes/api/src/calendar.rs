@@ -1,24 +1,8 @@
 //! Parses dates and times: RFC 3339, ISO 8601 without separators, and their shorter forms. A time without an offset is
-//! UTC. Also converts between timestamps and the calendar.
+//! UTC.
 
 use events::time::Timestamp;
 use jiff::civil::DateTime;
-use std::time::{Duration, UNIX_EPOCH};
-
-/// Conversions count from here, because jiff's own `Timestamp` ends before the last day of the year 9999.
-const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
-
-/// The date and time of day in UTC. Saturates at the end of the year 9999.
-#[must_use]
-pub fn date_time(time: Timestamp) -> DateTime {
-    EPOCH.saturating_add(Duration::from_millis(time.as_millis()))
-}
-
-/// The inverse of [`date_time`]. Saturates at the start of 1970.
-#[must_use]
-pub fn timestamp(utc: DateTime) -> Timestamp {
-    Timestamp::from_millis(utc.duration_since(EPOCH).as_millis().try_into().unwrap_or(0))
-}
 
 /// A parsed date or time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +80,6 @@ fn zone(text: &str) -> Option<(&str, i64)> {
 }
 
 fn utc(date: &str, clock: &str) -> Option<Timestamp> {
-    let time = humantime::parse_rfc3339(&format!("{date}T{clock}Z")).ok()?;
-    let since = time.duration_since(UNIX_EPOCH).ok()?;
-    u64::try_from(since.as_millis()).ok().map(Timestamp::from_millis)
+    let utc: DateTime = format!("{date}T{clock}").parse().ok()?;
+    (utc.year() >= 1970).then(|| Timestamp::from_utc(utc))
 }

@@ -1,6 +1,5 @@
 //! Parses and formats a calendar month in UTC.
 
-use super::calendar;
 use events::text::{is_blank, is_dash, trim};
 use events::time::Timestamp;
 use jiff::ToSpan as _;
@@ -61,7 +60,7 @@ impl Month {
 
     #[must_use]
     pub fn of(time: Timestamp) -> Month {
-        let first_day = calendar::date_time(time).date().first_of_month();
+        let first_day = time.to_utc().date().first_of_month();
         Month(if YEARS.contains(&first_day.year()) {
             first_day
         } else {
@@ -81,7 +80,7 @@ impl Month {
 
     #[must_use]
     pub fn starts_at(self) -> Timestamp {
-        calendar::timestamp(self.0.into())
+        Timestamp::from_utc(self.0.into())
     }
 
     /// `November`

@@ -3,7 +3,7 @@
 use crate::exit::usage;
 use anyhow::{Context, Result};
 use events::limits::{FILE_BYTES_MAX, LARGE_FILE_BYTES_MAX};
-use events::text::{TextError, decode, decode_guessing, pem, trim, with_plain_signs};
+use events::text::{decode, decode_pem, trim};
 use fileio::{atomic_file, text_file, toml_text};
 use serde::de::DeserializeOwned;
 use std::path::Path;
@@ -23,17 +23,17 @@ fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     atomic_file::replace(path, bytes, mode).with_context(|| format!("writing {}", path.display()))
 }
 
-/// Reads a text file in any common encoding. An unreadable file is a usage error, whose message contains the path.
+/// Reads a text file. An unreadable file is a usage error, whose message contains the path.
 pub fn read_text(path: &Path) -> Result<String> {
-    read(path, FILE_BYTES_MAX, decode).map(|mut text| std::mem::take(&mut *text))
+    read(path, FILE_BYTES_MAX).map(|mut text| std::mem::take(&mut *text))
 }
 
 /// As [`read_text`], for a list, which may be larger.
 pub fn read_list(path: &Path) -> Result<Zeroizing<String>> {
-    read(path, LARGE_FILE_BYTES_MAX, decode)
+    read(path, LARGE_FILE_BYTES_MAX)
 }
 
-/// Like [`read_list`], for the export of another system. It also reads Windows-1252, and says so.
+/// Like [`read_list`], for the export of another system.
 pub fn read_export(path: &Path) -> Result<Zeroizing<String>> {
     let name = path.display();
     let bytes = read_up_to(path, LARGE_FILE_BYTES_MAX)?;
@@ -42,33 +42,12 @@ pub fn read_export(path: &Path) -> Result<Zeroizing<String>> {
             "{name} is a spreadsheet (.xlsx, .xls, .ods) or a ZIP archive: open it, and save the table as CSV"
         )));
     }
-    let text = match decode(&bytes) {
-        // If parts of it are UTF-8, no single encoding is right.
-        Err(TextError::NotUtf8 { .. }) if !is_partly_utf8(&bytes) => {
-            crate::stderr::say(&format!("muster: {name} is not UTF-8, so it is read as Windows-1252"));
-            decode_guessing(&bytes)
-        }
-        text => text,
-    };
-    text.map_err(|why| usage(format!("{name}: {why}")))
+    decode(&bytes).map_err(|why| usage(format!("{name}: {why}")))
 }
 
-fn is_partly_utf8(bytes: &[u8]) -> bool {
-    bytes.split(|byte| *byte == b'\n').any(|line| !line.is_ascii() && str::from_utf8(line).is_ok())
-}
-
-/// Like [`read_list`], for a document whose signature is verified afterward. It tolerates a legacy code page, as saved
-/// by an old editor.
-pub fn read_verified(path: &Path) -> Result<Zeroizing<String>> {
-    read(path, LARGE_FILE_BYTES_MAX, decode_guessing)
-}
-
-/// Reads a PEM file, even if a mail program or word processor has mangled it.
 pub fn read_pem(path: &Path) -> Result<Zeroizing<String>> {
-    read(path, FILE_BYTES_MAX, decode_guessing).map(|text| pem(&text))
+    Ok(decode_pem(&read_bytes(path)?))
 }
-
-type Decode = fn(&[u8]) -> Result<Zeroizing<String>, TextError>;
 
 /// Reads a binary file, or one whose exact bytes matter.
 pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
@@ -80,25 +59,13 @@ fn read_up_to(path: &Path, most: usize) -> Result<Zeroizing<Vec<u8>>> {
     bytes.map_err(|error| usage(format!("reading {}: {error}", path.display())))
 }
 
-fn read(path: &Path, most: usize, decode: Decode) -> Result<Zeroizing<String>> {
+fn read(path: &Path, most: usize) -> Result<Zeroizing<String>> {
     decode(&read_up_to(path, most)?).map_err(|why| usage(format!("{}: {why}", path.display())))
 }
 
 /// Parses a TOML file. Invalid contents are a usage error.
 pub fn load_toml<T: DeserializeOwned>(path: &Path) -> Result<T> {
     toml_text::parse(&read_text(path)?).map_err(|error| usage(format!("{}: {error}", path.display())))
-}
-
-/// Reads a TOML file as text. If it is not valid TOML, typographic spaces and quotation marks are replaced with plain
-/// ones. Reporting syntax errors is left to the parser.
-pub fn read_toml(path: &Path) -> Result<String> {
-    let text = read_text(path)?;
-    let is_toml = |text: &str| toml::from_str::<toml::Table>(text).is_ok();
-    if is_toml(&text) {
-        return Ok(text);
-    }
-    let plain = with_plain_signs(&text).to_string();
-    Ok(if is_toml(&plain) { plain } else { text })
 }
 
 /// Reads a file with one secret, such as a password or a token.
@@ -114,20 +81,6 @@ pub fn read_one_secret(path: &Path) -> Result<Zeroizing<String>> {
 mod tests {
     use super::*;
     use crate::exit::{USAGE, explicit_code};
-
-    #[test]
-    fn toml_pasted_from_a_web_page_is_accepted_and_real_errors_are_left_unchanged() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("settings.toml");
-        for (saved, read) in [
-            ("a\u{a0}= \u{201c}b\u{201d}", "a = \"b\""),
-            ("a = \"\u{201c}b\u{201d}\"", "a = \"\u{201c}b\u{201d}\""),
-            ("a\u{a0}= ", "a\u{a0}= "),
-        ] {
-            write_public(&path, saved.as_bytes()).unwrap();
-            assert_eq!(read_toml(&path).unwrap(), read);
-        }
-    }
 
     #[test]
     fn a_secret_saved_by_a_windows_editor_is_read_without_extra_bytes() {

@@ -19,7 +19,7 @@ impl std::fmt::Display for OldState {
             "no node with a quorum responded, or the cluster is fenced; this is the state of node {}, which is {} old and may be \
              missing changes",
             self.url.trim_start_matches("https://"),
-            humantime::format_duration(self.age)
+            events::span::in_words(self.age.as_secs())
         )
     }
 }

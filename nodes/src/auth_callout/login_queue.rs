@@ -4,8 +4,8 @@
 //! FIFO order, every response would arrive just after the server gave up.
 
 use super::counters::CalloutCounters;
-use platform::clock::Clock;
 use parking_lot::Mutex;
+use platform::clock::Clock;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::Notify;

@@ -10,10 +10,10 @@ use events::keyring::Keyring;
 use events::time::{DAY_MILLIS, Timestamp};
 use futures::future::join_all;
 use nodes_api::{PasswordTicketKey, ServerTicketKey, TicketKeyUse};
+use parking_lot::Mutex;
 use platform::clock::Clock;
 use platform::shared_keyring::SharedKeyring;
 use platform::ticks;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 

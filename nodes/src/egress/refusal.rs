@@ -1,8 +1,8 @@
 //! Unencrypted rejections. There is one fixed text per reason, so that a rejection reveals nothing else.
 
 use bytes::Bytes;
-use protocol::envelope::Refusal;
 use events::vocabulary::rejection::RejectionReason;
+use protocol::envelope::Refusal;
 use std::sync::LazyLock;
 
 /// The bytes of the refusal for `reason`.

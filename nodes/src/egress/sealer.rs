@@ -2,9 +2,9 @@
 
 use super::nonces::Nonces;
 use bytes::{Bytes, BytesMut};
+use platform::entropy::Entropy;
 use protocol::envelope::verdict::VERDICT_BYTES;
 use protocol::envelope::{RequestDigest, SessionKeys, VerdictBody, VerdictTrailer};
-use platform::entropy::Entropy;
 use std::sync::Arc;
 
 /// How many verdicts share a buffer. A buffer is freed when the last of them is sent.

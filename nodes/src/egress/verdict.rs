@@ -1,11 +1,11 @@
 //! Turns the projector's outcome of a heartbeat into the verdict of the protocol.
 
-use protocol::envelope::{Directive, HeartbeatStatus, VerdictBody};
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::shared::{Factors, Legitimacy};
 use projector::DirectiveView;
 use projector::outcome::{HeartbeatOutcome, HeartbeatStatus as Judged};
+use protocol::envelope::{Directive, HeartbeatStatus, VerdictBody};
 
 /// Builds the verdict for an outcome at (`index`, `stamp`) in the log. Returns `None` for outcomes that get no verdict:
 /// a replay (counted against its source), and a row that must be proposed again.

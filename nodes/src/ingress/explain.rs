@@ -9,9 +9,9 @@ use super::context::IngressContext;
 use super::inbound_message::{MessageRefusal, RefusedMessage};
 use crate::bus::subject::{Sender, UpKind};
 use crate::bus::{Outgoing, Subject};
-use protocol::envelope::{Header, MessageKind, ReceivedActivation, ReceivedResume, Ticket};
 use events::ids::DeviceId;
 use events::vocabulary::rejection::RejectionReason;
+use protocol::envelope::{Header, MessageKind, ReceivedActivation, ReceivedResume, Ticket};
 use serde_json::json;
 
 /// The log target, which can be switched on alone: `RUST_LOG=muster::refused=debug`.

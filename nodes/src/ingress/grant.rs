@@ -2,8 +2,6 @@
 
 use super::context::IngressContext;
 use crate::egress::verdict::interval_millis;
-use protocol::envelope::GrantBody;
-use protocol::envelope::SuiteSet;
 use events::identity::key::PublicKey;
 use events::ids::{BootId, CodeDigest, DeviceId, Epoch};
 use events::license::token::{Claims, KeyThumbprint, issue_with};
@@ -14,6 +12,8 @@ use events::vocabulary::{BundleVersionSeen, Event, LotFileSeen};
 use projector::outcome::{Grant, LicenseGrant};
 use projector::view::EpochTrust;
 use projector::{Projector, features};
+use protocol::envelope::GrantBody;
+use protocol::envelope::SuiteSet;
 
 /// The part of a cached reply that can become outdated.
 #[derive(Clone)]

@@ -28,12 +28,12 @@ use crate::bus::Outgoing;
 use crate::egress::Sealer;
 use decision::{BatchPlacement, Decision, decide};
 use events::batch::EncodedEvent;
-use protocol::envelope::{Header, MessageKind, ResumptionSecret, SessionKeys, VerdictBody, VerdictTrailer};
 use events::ids::{DeviceId, Epoch, Generation, LogIndex, Sequence, Slot};
 use events::limits::SPOOL_BODIES_MAX;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Suite, Wrapped};
 use projector::Projector;
+use protocol::envelope::{Header, MessageKind, ResumptionSecret, SessionKeys, VerdictBody, VerdictTrailer};
 use std::sync::Arc;
 
 /// The rate limit for replies to retries and outdated heartbeats, per device and source. They cost an encryption but no

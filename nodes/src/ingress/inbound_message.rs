@@ -5,11 +5,11 @@ use super::trace::Trace;
 use crate::bus::subject::{ReplyInbox, Sender, UpKind, UpSubject, source_of, terminal_of};
 use crate::bus::{Message, Subject};
 use bytes::Bytes;
-use protocol::envelope::signed_request::SignedRequest;
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{DeviceId, SourceId};
 use events::limits::MESSAGE_BYTES_MAX;
 use events::vocabulary::rejection::RejectionReason;
+use protocol::envelope::signed_request::SignedRequest;
 use std::ops::Range;
 
 /// The payload is neither trusted nor read yet.

@@ -23,9 +23,6 @@ use super::parking::WaitCondition;
 use super::{AdmissionOutput, WaitState};
 use crate::bus::Outgoing;
 use commit::answer;
-use protocol::envelope::refusal::append_proof;
-use protocol::envelope::resume::{ReceivedResume, VerifiedResume};
-use protocol::envelope::{EnvelopeError, ResumptionSecret};
 use events::identity::key::PreSharedKey;
 use events::ids::{DeviceId, Epoch, Generation, LogIndex, Slot};
 use events::limits::RESUME_INTERVAL_MILLIS_MIN;
@@ -36,6 +33,9 @@ use events::vocabulary::shared::{Suite, Wrapped};
 use projector::Projector;
 use projector::outcome::Grant;
 use projector::view::EpochTrust;
+use protocol::envelope::refusal::append_proof;
+use protocol::envelope::resume::{ReceivedResume, VerifiedResume};
+use protocol::envelope::{EnvelopeError, ResumptionSecret};
 use std::sync::Arc;
 
 /// The rate limit for authentic resumes of one device, which follow reboots and lost replies.

@@ -7,8 +7,8 @@
 //! guessing cannot evict active sessions; a slot belongs to one device forever and an epoch's secret never changes, so
 //! the cache is never stale.
 
-use protocol::envelope::SessionKeys;
 use events::ids::{DeviceId, Epoch, Slot};
+use protocol::envelope::SessionKeys;
 use std::collections::HashMap;
 
 /// Sessions without a verified heartbeat; up to twice as many are in memory.
@@ -111,8 +111,8 @@ impl TwoGenerations {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::envelope::ResumptionSecret;
     use events::vocabulary::shared::Suite;
+    use protocol::envelope::ResumptionSecret;
 
     fn a_session(number: u32) -> Session {
         let mut bytes = [0; 16];

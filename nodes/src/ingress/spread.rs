@@ -1,11 +1,11 @@
 //! Computes, for each region, the window over which its terminals should spread their logins. Grants include it.
 
 use super::context::IngressContext;
-use protocol::envelope::SuiteSet;
 use events::ids::SourceId;
 use events::spread::spread_millis;
 use events::vocabulary::challenge::abilities::SPREADS_LOGINS;
 use projector::Projector;
+use protocol::envelope::SuiteSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

@@ -10,11 +10,11 @@ use super::settle::EventWaiter;
 use crate::bus::Outgoing;
 use crate::bus::subject::Sender;
 use bytes::Bytes;
-use protocol::envelope::header::PROTOCOL_VERSION;
-use protocol::envelope::{MessageKind, TamperReport};
 use events::ids::{LotId, RecordDigest, SourceId};
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use events::vocabulary::{Event, TamperReported};
+use protocol::envelope::header::PROTOCOL_VERSION;
+use protocol::envelope::{MessageKind, TamperReport};
 use std::sync::Arc;
 
 /// The answer to a report. It is not sealed and says only that a node received it.

@@ -10,12 +10,12 @@
 use super::context::IngressContext;
 use crate::bus::subject::{Sender, UpKind};
 use crate::telemetry::trace::continue_from;
-use protocol::envelope::Answer;
 use events::ids::Slot;
 use events::service::ServiceReason;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Legitimacy;
 use projector::view::CodeState;
+use protocol::envelope::Answer;
 use tracing::Span;
 use tracing::field::{Empty, display};
 

@@ -11,12 +11,12 @@ use super::update_budget::UpdateBudget;
 use crate::bus::Outgoing;
 use crate::bus::subject::Sender;
 use bytes::Bytes;
-use protocol::envelope::header::message_kind;
-use protocol::envelope::{Header, MessageKind, UpdateReport};
-use protocol::update::{REPORT_ACKNOWLEDGEMENT, TerminalPlan, UpdateAnswer, UpdateRequest};
 use events::vocabulary::UpdateReported;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::rollout::RolloutPlan;
+use protocol::envelope::header::message_kind;
+use protocol::envelope::{Header, MessageKind, UpdateReport};
+use protocol::update::{REPORT_ACKNOWLEDGEMENT, TerminalPlan, UpdateAnswer, UpdateRequest};
 use std::sync::Arc;
 
 /// A terminal that got an offer asks again only if it did not accept it.

@@ -2,10 +2,10 @@
 
 use super::context::IngressContext;
 use super::verified_heartbeat::VerifiedHeartbeat;
-use protocol::envelope::{Directive, VerdictBody, VerdictTrailer};
 use events::ids::Slot;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::{Factors, Legitimacy, OperationKind};
+use protocol::envelope::{Directive, VerdictBody, VerdictTrailer};
 use std::collections::BTreeSet;
 
 impl IngressContext {

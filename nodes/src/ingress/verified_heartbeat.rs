@@ -6,12 +6,12 @@ use super::sessions::Session;
 use crate::bus::Outgoing;
 use crate::egress::Sealer;
 use events::batch::HeartbeatRow;
-use protocol::envelope::{Header, RequestDigest, VerdictBody, VerdictTrailer};
 use events::ids::{Epoch, Sequence, Slot};
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::{Event, HeartbeatObserved, SpoolDrained};
 use projector::HeardHeader;
 use projector::view::EpochTrust;
+use protocol::envelope::{Header, RequestDigest, VerdictBody, VerdictTrailer};
 
 #[derive(Debug)]
 pub struct VerifiedHeartbeat {

@@ -9,13 +9,13 @@ use crate::peers::Roster;
 use crate::peers::roster::Member;
 use crate::peers::tls::{PeerTls, check_member};
 use crate::webhooks::Receiver;
-use platform::shared_keyring::SharedKeyring;
 use nodes_storage::backup::RESTORING_FILE;
 use nodes_storage::config::RetentionConfig;
 use nodes_storage::disk::{Disk, OsDisk};
 use nodes_storage::error::StorageError;
 use nodes_storage::inspect::inspect;
 use nodes_storage::retention::ArchiveIdentity;
+use platform::shared_keyring::SharedKeyring;
 use std::sync::Arc;
 
 /// Loads each file as node startup does. The error names the first missing or invalid file. Returns warnings, which do

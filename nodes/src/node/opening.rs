@@ -10,8 +10,6 @@ use crate::raft::snapshot::SnapshotStore;
 use crate::shared_projector::SharedProjector;
 use crate::telemetry::measures::Measures;
 use events::log::keys::SegmentKeys;
-use platform::entropy::Entropy;
-use platform::shared_keyring::SharedKeyring;
 use nodes_storage::bootstrap::{BIRTH_FILE, EmptyLogPolicy};
 use nodes_storage::disk::Disk;
 use nodes_storage::gaps::{BACKFILL_FOLDER, GapTracker};
@@ -20,6 +18,8 @@ use nodes_storage::lost_writes::LossDetection;
 use nodes_storage::node_history::NodeHistory;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
+use platform::entropy::Entropy;
+use platform::shared_keyring::SharedKeyring;
 use std::sync::Arc;
 
 pub(super) async fn open_disk(

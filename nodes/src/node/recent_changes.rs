@@ -11,11 +11,11 @@ use crate::feed::KeptChanges;
 use crate::raft::MusterRaft;
 use crate::shared_projector::SharedProjector;
 use events::ids::LogIndex;
-use platform::shared_keyring::SharedKeyring;
-use platform::ticks;
 use nodes_storage::CHANGES_FOLDER;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use openraft::async_runtime::watch::WatchReceiver;
+use platform::shared_keyring::SharedKeyring;
+use platform::ticks;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -11,9 +11,9 @@
 
 use super::MusterRaft;
 use events::ids::{LogIndex, NodeId};
-use platform::ticks;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
+use platform::ticks;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

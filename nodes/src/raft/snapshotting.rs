@@ -8,9 +8,9 @@
 
 use super::MusterRaft;
 use events::ids::LogIndex;
-use platform::ticks;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
+use platform::ticks;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -42,9 +42,9 @@ use cursor_exchange::CursorExchange;
 use delivery_worker::DeliveryWorker;
 use events::ids::ClusterId;
 use events::log::takeover::Lineage;
+use outbox::Destination;
 use platform::clock::Clock;
 use platform::entropy::Entropy;
-use outbox::Destination;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 

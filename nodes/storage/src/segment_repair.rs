@@ -32,9 +32,9 @@ use events::log::frame::FramePosition;
 use events::log::hard_state::HardState;
 use events::log::keys::{SALT_BYTES, SegmentKeys};
 use events::log::segment::{SegmentHeader, SegmentIdentity};
-use platform::entropy::Entropy;
 use overlay_disk::OverlayDisk;
 use pieces::{Hole, Piece};
+use platform::entropy::Entropy;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

@@ -21,8 +21,8 @@ use events::log::snapshot::{
     PART_BYTES, PART_OVERHEAD_BYTES, SNAPSHOT_HEADER_BYTES, SealedSnapshotHeader, SnapshotCipher,
     SnapshotHeader,
 };
-use platform::entropy::{Entropy, OsEntropy};
 use parking_lot::Mutex;
+use platform::entropy::{Entropy, OsEntropy};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

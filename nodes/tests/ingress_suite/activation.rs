@@ -2,7 +2,6 @@
 
 use crate::terminal::digests;
 use crate::world::{World, answered, limits, reason, rng, source_id};
-use protocol::envelope::{ActivationBody, Answer, SuiteSet, Ticket, seal_activation};
 use events::ids::{Epoch, Generation};
 use events::keyring::TicketKey;
 use events::license::code::ActivationCode;
@@ -13,6 +12,7 @@ use events::vocabulary::shared::{ComponentKind, FlagKind};
 use events::vocabulary::{Event, RejectionSummary, Tick};
 use nodes::bus::subject::UpKind;
 use nodes::ingress::IngressLimits;
+use protocol::envelope::{ActivationBody, Answer, SuiteSet, Ticket, seal_activation};
 
 fn activations(world: &World) -> usize {
     world.events().iter().filter(|event| matches!(event, Event::DeviceActivated(_))).count()
@@ -86,7 +86,8 @@ async fn a_repeated_answered_activation_costs_no_p384_no_log_entry_and_no_rate_l
         let name = terminal.name();
         let answer = world.ask_node(1, UpKind::Activation, &terminal.source, &name, message).await;
         let opened =
-            protocol::envelope::open_activation_answer(&prepared.exporter, &prepared.message, &answer).unwrap();
+            protocol::envelope::open_activation_answer(&prepared.exporter, &prepared.message, &answer)
+                .unwrap();
         let Answer::Granted(again) = opened.1 else { panic!("{opened:?}") };
         assert_eq!((again.epoch, again.server_nonce), (grant.epoch, grant.server_nonce));
     }
@@ -116,7 +117,8 @@ async fn duplicate_activations_in_flight_are_decrypted_once_and_all_answered_reg
     world.log.hold(false);
     for (message, inbox) in messages.into_iter().zip(&mut inboxes) {
         let sealed = answered(inbox).await;
-        let answer = protocol::envelope::open_activation_answer(&prepared.exporter, message, &sealed).unwrap();
+        let answer =
+            protocol::envelope::open_activation_answer(&prepared.exporter, message, &sealed).unwrap();
         assert!(matches!(answer.1, Answer::Granted(_)), "{answer:?}");
     }
     assert_eq!(world.nodes[0].ingress.counters().p384, 2, "one to open, one to sign");
@@ -403,7 +405,8 @@ async fn two_activations_that_race_for_one_epoch_are_both_answered() {
     for (prepared, inbox) in prepared.iter().zip(&mut inboxes) {
         let sealed = answered(inbox).await;
         let answer =
-            protocol::envelope::open_activation_answer(&prepared.exporter, &prepared.message, &sealed).unwrap();
+            protocol::envelope::open_activation_answer(&prepared.exporter, &prepared.message, &sealed)
+                .unwrap();
         let Answer::Granted(grant) = answer.1 else { panic!("{answer:?}") };
         epochs.push(grant.epoch);
     }

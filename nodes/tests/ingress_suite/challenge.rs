@@ -2,7 +2,6 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{World, reason};
-use protocol::envelope::{ActivationBody, Answer, PreparedActivation, SuiteSet, Ticket, VerdictBody};
 use events::ids::BootId;
 use events::license::code::ActivationCode;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
@@ -12,6 +11,7 @@ use events::vocabulary::{Event, OperationOrdered, PoliciesAdopted, Tick};
 use nodes::bus::subject::UpKind;
 use projector::WantOperation;
 use projector::view::FlagSubject;
+use protocol::envelope::{ActivationBody, Answer, PreparedActivation, SuiteSet, Ticket, VerdictBody};
 
 const LADDER: &str = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [\n\
                       { challenge = [\"otp\", \"signature\"], within = \"15m\" },\n{ restrict = \"24h\" },\n]\n";

@@ -2,8 +2,6 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{World, reason};
-use protocol::envelope::signed_request::{SignedRequest, open_key_refusal, statement};
-use protocol::envelope::{Answer, open_resume_answer};
 use events::identity::hardware_key::{SoftwareKey, digest_of};
 use events::identity::key::PreSharedKey;
 use events::vocabulary::challenge::extensions::READS_SERVICE_NOTICES;
@@ -11,6 +9,8 @@ use events::vocabulary::hardware_key::KeyFailure;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{Event, HardwareKeyBound};
 use nodes::bus::subject::UpKind;
+use protocol::envelope::signed_request::{SignedRequest, open_key_refusal, statement};
+use protocol::envelope::{Answer, open_resume_answer};
 
 fn signed(pre_shared: &PreSharedKey, chip: &SoftwareKey, request: &[u8]) -> Vec<u8> {
     SignedRequest::encode(pre_shared, request, chip.public(), &chip.sign(&digest_of(&statement(request))))

@@ -2,8 +2,6 @@
 
 use crate::terminal::Terminal;
 use crate::world::{HEARTBEAT_MILLIS, World, answered, reason, source_id};
-use protocol::envelope::HeartbeatStatus;
-use protocol::envelope::heartbeat::RequestDigest;
 use events::ids::{DeviceId, Epoch};
 use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::rejection::RejectionReason;
@@ -13,6 +11,8 @@ use nodes::bus::subject::UpKind;
 use projector::Projector;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
+use protocol::envelope::HeartbeatStatus;
+use protocol::envelope::heartbeat::RequestDigest;
 use std::collections::BTreeMap;
 
 fn observed(world: &World) -> usize {

@@ -2,22 +2,22 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{START, World, reason, rng};
-use protocol::envelope::refusal::split_proof;
-use protocol::envelope::{
-    ActivationBody, Answer, GrantBody, Pins, PreparedActivation, RequestDigest, ResumeBody, Ticket,
-    seal_resume,
-};
 use events::ids::BootId;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use events::license::token;
-use protocol::trust_bundle::{encode_request, parse_response};
 use events::vocabulary::TrustBundlePublished;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::challenge::extensions::{READS_REFUSAL_PROOFS, READS_TRUST_BUNDLES};
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Legitimacy;
 use nodes::bus::subject::UpKind;
+use protocol::envelope::refusal::split_proof;
+use protocol::envelope::{
+    ActivationBody, Answer, GrantBody, Pins, PreparedActivation, RequestDigest, ResumeBody, Ticket,
+    seal_resume,
+};
+use protocol::trust_bundle::{encode_request, parse_response};
 
 fn rotate(keyring: &mut Keyring) {
     for list in KeyList::ALL {

@@ -2,11 +2,11 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{LOT, World, reason, source_id};
-use protocol::envelope::{Answer, TamperReport};
 use events::ids::RecordDigest;
 use events::keyring::rotation::KeyList;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use nodes::bus::subject::UpKind;
+use protocol::envelope::{Answer, TamperReport};
 
 /// Sets up an active terminal, and a second node that lacks the key in `list` that wrapped the existing secrets.
 async fn world_lacking(list: KeyList) -> (World, Terminal, Live) {

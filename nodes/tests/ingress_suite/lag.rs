@@ -1,11 +1,11 @@
 //! Tests that a lagging node waits to catch up before it counts a refusal (protocol.md rule 9).
 
 use crate::world::{HEARTBEAT_MILLIS, World, answered, reason};
-use protocol::envelope::{Answer, HeartbeatStatus, open_activation_answer};
 use events::ids::Generation;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{ClusterCreated, RejectionSummary};
 use nodes::bus::subject::UpKind;
+use protocol::envelope::{Answer, HeartbeatStatus, open_activation_answer};
 
 const FOLLOWER: usize = 1;
 

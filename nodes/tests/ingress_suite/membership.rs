@@ -1,10 +1,10 @@
 //! When a node is in the queue group, and how it leaves.
 
 use crate::world::{TOO_LONG, World};
-use protocol::envelope::HeartbeatStatus;
-use protocol::envelope::heartbeat::RequestDigest;
 use nodes::bus::subject::UpKind;
 use nodes::bus::{BusHealth, QUEUE_GROUP};
+use protocol::envelope::HeartbeatStatus;
+use protocol::envelope::heartbeat::RequestDigest;
 use tokio::time::timeout;
 
 async fn until_members(world: &World, members: usize) {

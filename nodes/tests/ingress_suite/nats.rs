@@ -5,13 +5,13 @@
 
 use crate::terminal::Terminal;
 use crate::world::{TOO_LONG, World, limits, source_id};
-use protocol::envelope::Ticket;
-use protocol::envelope::ticket::encode_hello;
 use events::ids::Generation;
 use futures::StreamExt;
 use nodes::bus::{Bus, BusError, BusHealth, NatsBus, NatsOptions};
 use nodes::config::{NatsConfig, NatsLogin, Secret};
 use nodes::supervisor::Supervisor;
+use protocol::envelope::Ticket;
+use protocol::envelope::ticket::encode_hello;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -50,7 +50,7 @@ impl Server {
     /// With this configuration.
     async fn start_with(config: &str) -> Option<Server> {
         let Some(binary) = find_server() else {
-            eprintln!("SKIPPED: no nats-server; name one with MUSTER_NATS_SERVER");
+            testkit::skip("no nats-server; name one with MUSTER_NATS_SERVER");
             return None;
         };
         let free = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,11 +1,11 @@
 //! Tests that abuse by a NATS user affects only that user, not one with the same name in another region.
 
 use crate::world::{World, answered, limits, reason};
-use protocol::envelope::Refusal;
 use events::vocabulary::LicenseSuspended;
 use events::vocabulary::rejection::RejectionReason;
 use nodes::bus::subject::UpKind;
 use nodes::ingress::{IngressLimits, LANES};
+use protocol::envelope::Refusal;
 
 /// More than a full bucket of the tests' limits and what one burst takes beside it.
 const FLOOD: usize = 2_000;

@@ -4,8 +4,6 @@ use crate::terminal::{Live, Terminal};
 use crate::update::roll_out_version;
 use crate::world::World;
 use events::case_notice::CaseNotice;
-use protocol::envelope::verdict::VERDICT_BYTES;
-use protocol::envelope::{DeviceStatus, RequestDigest, VerdictBody};
 use events::ids::DeviceId;
 use events::service::ServiceReason;
 use events::time::Timestamp;
@@ -16,6 +14,8 @@ use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{DeviceMarkedStolen, Event, OperationOrdered, PoliciesAdopted, ScenariosAdopted};
 use nodes::bus::subject::UpKind;
 use projector::WantOperation;
+use protocol::envelope::verdict::VERDICT_BYTES;
+use protocol::envelope::{DeviceStatus, RequestDigest, VerdictBody};
 
 const RESTARTS: &str = "[scenario.restarts]\nstatus = \"stable\"\nsays = \"{device} started {count} times\"\non = \"resumed\"\n\
                         group_by = \"device\"\ncapacity = 1\nleak_every = \"1h\"\nraises = \"simulator\"\ntell_customer = \"Call us.\"\n";

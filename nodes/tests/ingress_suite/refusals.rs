@@ -2,15 +2,15 @@
 //! terminals.
 
 use crate::world::{World, reason, source_id};
-use protocol::envelope::{Refusal, TamperReport};
 use events::ids::{DeviceId, Epoch, RecordDigest};
 use events::limits::MESSAGE_BYTES_MAX;
-use protocol::update::UpdateRequest;
 use events::vocabulary::Event;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use nodes::bus::Message;
 use nodes::bus::subject::UpKind;
 use nodes::proposer::ProposeError;
+use protocol::envelope::{Refusal, TamperReport};
+use protocol::update::UpdateRequest;
 
 const KINDS: [UpKind; 6] = UpKind::ALL;
 

@@ -1,13 +1,13 @@
 //! Tests session resumption and the key ratchet through the bus.
 
 use crate::world::{World, answered, reason};
-use protocol::envelope::Answer;
 use events::ids::Epoch;
 use events::vocabulary::Event;
 use events::vocabulary::challenge::abilities::SPREADS_LOGINS;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Legitimacy;
 use nodes::bus::subject::UpKind;
+use protocol::envelope::Answer;
 
 fn resumes(world: &World) -> usize {
     world.events().iter().filter(|event| matches!(event, Event::SessionResumed(_))).count()

@@ -2,12 +2,12 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{HEARTBEAT_MILLIS, World, reason};
-use protocol::envelope::{HeartbeatStatus, RequestDigest};
 use events::limits::{SPOOL_BODIES_MAX, SPOOLED_BODIES_MAX};
 use events::time::Timestamp;
 use events::vocabulary::Event;
 use events::vocabulary::heartbeat::SpooledBody;
 use events::vocabulary::rejection::RejectionReason;
+use protocol::envelope::{HeartbeatStatus, RequestDigest};
 
 /// As many spooled bodies as one heartbeat carries, with numbers that are unique in these tests.
 fn part(at: u32) -> Vec<SpooledBody> {

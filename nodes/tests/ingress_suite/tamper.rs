@@ -1,13 +1,13 @@
 //! Tests tamper reports under a lot key. They are weak evidence, rate-limited, and not counted against a named device.
 
 use crate::world::{LOT, World, reason};
-use protocol::envelope::TamperReport;
 use events::identity::lot::TamperKey;
 use events::ids::{LotId, RecordDigest};
 use events::vocabulary::Event;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use events::vocabulary::shared::FlagKind;
 use nodes::bus::subject::UpKind;
+use protocol::envelope::TamperReport;
 
 fn report(record: u8, random: u8) -> TamperReport {
     TamperReport {

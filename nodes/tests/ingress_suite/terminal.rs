@@ -1,15 +1,6 @@
 //! A test terminal that, like the agent, holds its seed and sends real envelopes.
 
 use crate::world::{LOT, START, STATION, World, rng};
-use protocol::envelope::heartbeat::{HeartbeatHead, RequestDigest};
-use protocol::envelope::resume::{ResumeBody, ResumeHead};
-use protocol::envelope::session::EpochBinding;
-use protocol::envelope::ticket::encode_hello;
-use protocol::envelope::{
-    ActivationBody, Answer, GrantBody, PreparedActivation, ResumptionSecret, SessionKeys, SuiteSet, Ticket,
-    VerdictBody, after_activation, after_resume, open_activation_answer, open_resume_answer, seal_activation,
-    seal_resume,
-};
 use events::identity::fingerprint::{Component, Fingerprint};
 use events::identity::key::DeviceSeed;
 use events::ids::{BootId, DeviceId, Epoch, LogIndex, RecordDigest, Sequence};
@@ -20,6 +11,15 @@ use events::vocabulary::provisioning::ComponentDigest;
 use events::vocabulary::shared::ComponentKind;
 use events::vocabulary::{DeviceProvisioned, Event};
 use nodes::bus::subject::UpKind;
+use protocol::envelope::heartbeat::{HeartbeatHead, RequestDigest};
+use protocol::envelope::resume::{ResumeBody, ResumeHead};
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::ticket::encode_hello;
+use protocol::envelope::{
+    ActivationBody, Answer, GrantBody, PreparedActivation, ResumptionSecret, SessionKeys, SuiteSet, Ticket,
+    VerdictBody, after_activation, after_resume, open_activation_answer, open_resume_answer, seal_activation,
+    seal_resume,
+};
 
 pub(crate) struct Terminal {
     pub(crate) seed: DeviceSeed,

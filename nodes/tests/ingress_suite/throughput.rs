@@ -3,12 +3,12 @@
 
 use crate::terminal::{Live, Terminal};
 use crate::world::{World, rng};
-use protocol::envelope::ResumptionSecret;
 use events::ids::{BootId, Epoch, Sequence};
 use events::keyring::Purpose;
 use events::vocabulary::shared::Suite;
 use events::vocabulary::{DeviceActivated, Event};
 use nodes::bus::Message;
+use protocol::envelope::ResumptionSecret;
 use std::time::Instant;
 use testkit::sample;
 

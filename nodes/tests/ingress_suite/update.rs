@@ -5,12 +5,12 @@ use crate::world::{LOT, World, answered, reason};
 use events::identity::key::SigningKey;
 use events::ids::{DeviceId, LotId, RecordDigest, RolloutId};
 use events::time::Timestamp;
-use protocol::update::{Offer, UpdateAnswer, UpdateRequest, UpdateScope};
 use events::vocabulary::UpdateCreated;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::update::{RolloutPhase, RolloutRules};
 use nodes::bus::subject::UpKind;
 use projector::Outcome;
+use protocol::update::{Offer, UpdateAnswer, UpdateRequest, UpdateScope};
 
 /// Starts a rollout of version 2 to everybody of the lot; returns the offer.
 fn roll_out(world: &mut World) -> Vec<u8> {

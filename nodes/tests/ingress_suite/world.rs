@@ -3,7 +3,6 @@
 use crate::terminal::Terminal;
 use bytes::Bytes;
 use events::batch::{Batch, BatchId, access, split_stamp};
-use protocol::envelope::Refusal;
 use events::identity::lot::{LotSecret, TamperKey};
 use events::ids::{ClusterId, CodeBatchId, Epoch, Generation, LotId, NodeId, SourceId, StationId};
 use events::keyring::rotation::KeyList;
@@ -28,6 +27,7 @@ use platform::entropy::{EntropyRng, OsEntropy};
 use platform::fake_clock::FakeClock;
 use platform::shared_keyring::SharedKeyring;
 use projector::{Outcome, Projector};
+use protocol::envelope::Refusal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -4,8 +4,8 @@ use crate::support::in_time;
 use crate::support::members::lot_created;
 use crate::support::served::{Served, TOKEN, served_among};
 use nodes_api::{BanPage, Done, READ_HEADER, STATE_AGE_HEADER};
-use platform::clock::{Clock, SystemClock};
 use openraft::async_runtime::watch::WatchReceiver;
+use platform::clock::{Clock, SystemClock};
 use reqwest::{Response, StatusCode};
 use serde_json::json;
 

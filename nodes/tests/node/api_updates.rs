@@ -6,9 +6,9 @@ use events::identity::key::SigningKey;
 use events::ids::{DeviceId, LotId, RolloutId};
 use events::limits::UPDATE_CHOSEN_MAX;
 use events::time::Timestamp;
-use protocol::update::{Offer, UpdateScope};
 use nodes_api::{Base64, Cursor, DeviceGroups, Done, RefusalCode, UpdateDone, UpdateList};
 use projector::view::{RolloutEnding, RolloutStatus, RolloutView};
+use protocol::update::{Offer, UpdateScope};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 

@@ -9,10 +9,10 @@ use nodes::applied_tree::{Verdict, split_frontier};
 use nodes::leader::automation::Automation;
 use nodes::leader::checkpoint_signer::SignCheckpointError;
 use nodes::node::core::Core;
-use platform::entropy::OsEntropy;
 use nodes_storage::SNAPSHOT_FOLDER;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
+use platform::entropy::OsEntropy;
 use projector::view::CheckpointView;
 use std::sync::Arc;
 

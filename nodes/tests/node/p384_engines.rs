@@ -2,7 +2,6 @@
 //! the same, over the published vectors (C2SP Wycheproof) and over random keys. And HPKE with either engine opens what
 //! the library sealed, byte for byte.
 
-use protocol::envelope::{ActivationBody, ReceivedActivation, SuiteSet, Ticket, seal_activation};
 use events::identity::key::{DeviceSeed, PublicKey, Signature, SigningKey};
 use events::ids::{BootId, ClusterId, Epoch, Generation, RecordDigest};
 use events::keyring::{HpkeSecretKey, Keyring};
@@ -10,6 +9,7 @@ use events::time::Timestamp;
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
 use platform::crypto_engine::{AwsLcEngine, P384Engine, PureEngine};
+use protocol::envelope::{ActivationBody, ReceivedActivation, SuiteSet, Ticket, seal_activation};
 use std::sync::Arc;
 use wycheproof::TestResult;
 

@@ -6,9 +6,9 @@ use futures::future::BoxFuture;
 use nodes::bus::{Bus, BusError, BusHealth, MemBus, Outgoing, QUEUE_GROUP, Subscription};
 use nodes::node::{Node, NodeDeps, NodeError};
 use nodes::supervisor::{Supervisor, TaskFailure};
+use nodes_storage::disk::OsDisk;
 use platform::clock::SystemClock;
 use platform::entropy::OsEntropy;
-use nodes_storage::disk::OsDisk;
 use std::sync::Arc;
 use tokio::sync::watch;
 

@@ -6,7 +6,6 @@ use events::keyring::Keyring;
 use events::log::record::EntryBody;
 use events::log::snapshot::PART_BYTES;
 use events::time::Timestamp;
-use platform::entropy::{EntropyRng, OsEntropy};
 use nodes_storage::backup::{
     Backup, BackupError, BackupStore, RestorePlan, RestoreRequest, RestoreTarget, TakeOptions, take,
 };
@@ -17,6 +16,7 @@ use nodes_storage::log::DurableLog;
 use nodes_storage::snapshot_file::{SnapshotFiles, SnapshotOptions};
 use nodes_storage::view::LogEntry;
 use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
+use platform::entropy::{EntropyRng, OsEntropy};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::channel;

@@ -9,10 +9,10 @@ use crate::support::{
 use events::ids::{ClusterId, Generation};
 use events::log::keys::KeyEncryptionKey;
 use events::log::segment::{HEADER_BYTES, SealedHeader};
-use platform::entropy::OsEntropy;
 use nodes_storage::bootstrap::{BIRTH_FILE, BootstrapFile, EmptyLogPolicy};
 use nodes_storage::error::{CorruptionKind, StorageError};
 use nodes_storage::log::{DurableLog, LogOptions};
+use platform::entropy::OsEntropy;
 use std::path::{Path, PathBuf};
 
 const DATA: &str = "/data";

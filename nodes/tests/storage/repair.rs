@@ -9,11 +9,11 @@ use crate::support::{
 };
 use bytes::Bytes;
 use events::log::record::EntryBody;
-use platform::entropy::OsEntropy;
 use nodes_storage::error::{CorruptionKind, StorageError};
 use nodes_storage::node_history::NodeHistory;
 use nodes_storage::repair::{REPAIR_PLAN_FILE, Rebuild, RepairPlan, note_damage, noted};
 use nodes_storage::view::LogEntry;
+use platform::entropy::OsEntropy;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

@@ -6,13 +6,13 @@ use crate::support::mem_disk::{Faults, MemDisk};
 use crate::support::peer::committed;
 use crate::support::{LOG_DIR, all, append_range, at, entry, keys, open_with, segment, vote, wait};
 use events::log::segment::HEADER_BYTES;
-use platform::entropy::OsEntropy;
 use nodes_storage::damage_note::DamageNote;
 use nodes_storage::error::StorageError;
 use nodes_storage::log::DurableLog;
 use nodes_storage::scrub::{Scrub, ScrubReport};
 use nodes_storage::segment_repair::{RepairedSegment, SegmentRepair};
 use nodes_storage::view::LogEntry;
+use platform::entropy::OsEntropy;
 use std::path::Path;
 
 /// Entries 0 to 99, of which Raft sees those above 79. The log was never closed cleanly.

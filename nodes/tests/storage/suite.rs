@@ -6,7 +6,6 @@ use nodes::raft::log_store::LogStore;
 use nodes::raft_types::{
     EncodedOutcomes, Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig,
 };
-use platform::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::error::PoisonError;
 use nodes_storage::log::{DurableLog, LogOptions};
@@ -14,6 +13,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftLogReader, RaftSnapshotBuilder, StorageError};
+use platform::entropy::OsEntropy;
 use std::io;
 use std::sync::Arc;
 use tempfile::TempDir;

@@ -10,9 +10,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::response::Redirect;
-use ops_present::exit_code::code_of;
-use ops_present::views::cases::{PendingDecisions, Selection, group_contents, left_undecided, waiting};
-use ops_present::views::scenarios::{adopted_at, in_force};
 use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
 use events::vocabulary::policy::Decision;
@@ -24,6 +21,9 @@ use nodes_api::{
     StepDecision, SwitchUpdate, UnbanSource, endpoints,
 };
 use nodes_client::exit::REFUSED;
+use ops_present::exit_code::code_of;
+use ops_present::views::cases::{PendingDecisions, Selection, group_contents, left_undecided, waiting};
+use ops_present::views::scenarios::{adopted_at, in_force};
 use projector::{CaseStatus, CaseView};
 
 /// The number of concurrent requests for decisions. A node allows each caller only a few.

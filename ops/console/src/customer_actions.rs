@@ -6,9 +6,9 @@ use super::form::Form;
 use super::pages::customer::customer_of;
 use super::{Console, Notice};
 use anyhow::{Result, ensure};
-use ops_present::output::counted;
 use nodes_api::billing::CreateLicense;
 use nodes_api::{CustomerErasure, EraseCustomer, endpoints};
+use ops_present::output::counted;
 use projector::names::same;
 
 pub(super) async fn create_license(console: &Console, form: &Form) -> Result<Notice> {

@@ -4,11 +4,11 @@ use super::actions::{device, signature};
 use super::form::Form;
 use super::{Console, Notice};
 use anyhow::{Context as _, Result};
-use ops_present::views::ledger::term_summary;
-use ops_present::views::search::{only_device, search};
 use events::ids::{DeviceId, LicenseId};
 use nodes_api::billing::{AssignDevice, ConfirmOwner};
 use nodes_api::{BindDevice, MarkStolen, SearchAnswer, SwitchLicense, UseCode, endpoints};
+use ops_present::views::ledger::term_summary;
+use ops_present::views::search::{only_device, search};
 
 /// Handles the form on a code's page, in which the user specifies the device.
 pub(super) async fn apply_code(console: &Console, form: &Form) -> Result<Notice> {

@@ -39,11 +39,11 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
-use ops_present::views::overview::OverviewReader;
 use futures::future::BoxFuture;
 use nodes_api::Identity;
 use nodes_api::roles::Right;
 use nodes_client::Api;
+use ops_present::views::overview::OverviewReader;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 

@@ -11,9 +11,6 @@ use anyhow::{Context as _, Result, bail};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
-use ops_present::times::{self, TimeRole, Unit};
-use ops_present::views::ledger::term_summary;
-use ops_present::views::sales::entitlements_text;
 use events::ids::{DeviceId, LicenseId, LogIndex};
 use nodes_api::billing::{
     AssignDevice, DetachDevice, LicenseChanged, LiftHold, PlaceHold, RecordPayment, RefundPayment,
@@ -24,6 +21,9 @@ use nodes_api::{
     PlainCode, ReferToLicense, ReissueLicense, SwitchLicense, UndoLicenseChange, UseCode, endpoints,
 };
 use nodes_client::confirmation::{Confirmation, Stop};
+use ops_present::times::{self, TimeRole, Unit};
+use ops_present::views::ledger::term_summary;
+use ops_present::views::sales::entitlements_text;
 use projector::view::{HoldView, LicenseDetails, LicenseTerm};
 
 pub(super) const NEW_CODE: &str = "Read or send the new code to the customer. It is shown only once";

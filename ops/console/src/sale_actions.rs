@@ -6,9 +6,9 @@ use super::license_actions::NEW_CODE;
 use super::selection::{post_changes, require_confirmed};
 use super::{Console, Notice};
 use anyhow::{Result, bail};
-use ops_present::output::counted;
 use nodes_api::{LicenseAction, LicenseRow, ReplaceCode, UseCode, VoidSale, endpoints};
 use nodes_client::confirmation::{Confirmation, Stop};
+use ops_present::output::counted;
 
 /// Replaces an unredeemed code with a new one.
 pub(super) async fn replace_code(console: &Console, form: &Form) -> Result<Notice> {

@@ -3,14 +3,14 @@
 use super::form::Form;
 use super::time_zone::zone;
 use super::{Console, Shared};
-use ops_present::rollouts::windows::read_windows;
-use ops_present::rollouts::{SignedFiles, parse_time_in, start, usual_rules};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use axum::body::Bytes;
 use axum::extract::{Multipart, State};
 use axum::response::Redirect;
 use events::ids::RolloutId;
 use nodes_api::{CreateUpdate, PlanUpdate};
+use ops_present::rollouts::windows::read_windows;
+use ops_present::rollouts::{SignedFiles, parse_time_in, start, usual_rules};
 use provisioning::armor::{self, Kind};
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! The time zone in which the console shows and reads dates. It is the same for all users of a process.
 
-use ops_present::times::{self, TimeError, TimeRole, Zone};
 use events::time::Timestamp;
+use ops_present::times::{self, TimeError, TimeRole, Zone};
 use std::sync::OnceLock;
 
 static ZONE: OnceLock<Zone> = OnceLock::new();

@@ -3,9 +3,6 @@
 //! It works only on files. The station's manifest is imported later, as an operator would do.
 
 use anyhow::{Context as _, Result};
-use ops_present::components::{SLOT_BYTES, read_fingerprint};
-use ops_present::dirs::create_dir;
-use ops_present::times::{DAY_MILLIS, now};
 use events::identity::fingerprint::{Component, ComponentPolicy, Fingerprint};
 use events::identity::key::PublicKey;
 use events::identity::lot::LotFirmware;
@@ -15,6 +12,9 @@ use events::ids::{DeviceId, LotId, RecordDigest};
 use events::keyring::ClusterPublic;
 use events::vocabulary::shared::ComponentKind;
 use nodes_client::files::write_secret;
+use ops_present::components::{SLOT_BYTES, read_fingerprint};
+use ops_present::dirs::create_dir;
+use ops_present::times::{DAY_MILLIS, now};
 use platform::entropy::{Entropy, EntropyRng, OsEntropy};
 use provisioning::ceremony::create_factory_key;
 use provisioning::lot::{FIRMWARE_FILE, Lot};

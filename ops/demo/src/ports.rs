@@ -1,8 +1,8 @@
 //! Finds free loopback ports, for processes that must know each other's ports before they start.
 
 use anyhow::Result;
-use platform::entropy::{Entropy, OsEntropy};
 use parking_lot::Mutex;
+use platform::entropy::{Entropy, OsEntropy};
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;

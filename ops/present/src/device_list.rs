@@ -1,7 +1,7 @@
 //! Reads lists of devices from a file: one ID per line, or a table that contains IDs.
 
-use anyhow::{Error, Result};
 use crate::output::lines_in_words;
+use anyhow::{Error, Result};
 use events::ids::DeviceId;
 use nodes_client::exit::{refusal_details, usage};
 use nodes_client::files::read_list;

@@ -1,10 +1,10 @@
 //! Tests rules for false positives on a simulated legitimate fleet before they are adopted, and formats the result for
 //! the command line and the console.
 
-use anyhow::{Context as _, Result};
 use crate::output::{Table, counted, joined};
-use serde::Serialize;
+use anyhow::{Context as _, Result};
 use ops_simulation::{Life, Report, RuleHits, Rules};
+use serde::Serialize;
 use std::collections::BTreeMap;
 use tokio::sync::Mutex;
 

@@ -1,7 +1,7 @@
 //! Handles Ctrl-C in long-running commands, so that they shut down gracefully and leave no incomplete files.
 
-use anyhow::Result;
 use crate::unfinished;
+use anyhow::Result;
 use nodes_client::exit::{INTERRUPTED, coded};
 use nodes_client::stderr::say;
 use std::sync::Arc;

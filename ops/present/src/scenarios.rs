@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use nodes_client::exit::usage;
-use nodes_client::files::read_toml;
+use nodes_client::files::read_text;
 use projector::RuleError;
 use projector::scenario::cases::{self, Case};
 use projector::scenario::{SHIPPED, ScenarioSet, ShippedFile};
@@ -19,7 +19,7 @@ pub fn read(path: &Path) -> Result<ScenarioSet> {
     }
     let files: Vec<_> = files(path)?.into_iter().filter(|file| !holds_cases(file)).collect();
     let read =
-        |file: &PathBuf| Ok((file.display().to_string(), projector::with_released_names(&read_toml(file)?)));
+        |file: &PathBuf| Ok((file.display().to_string(), projector::with_released_names(&read_text(file)?)));
     let texts: Vec<(String, String)> = files.iter().map(read).collect::<Result<_>>()?;
     let named: Vec<_> = texts.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
     let set = ScenarioSet::read_all(&named).map_err(|(file, error)| {
@@ -66,7 +66,7 @@ pub fn cases(path: &Path) -> Result<Vec<(PathBuf, Vec<Case>)>> {
         None => files(path)?,
     };
     let read = |file: PathBuf| {
-        let cases = cases::read(&read_toml(&file)?).map_err(|error| at(&file, &error))?;
+        let cases = cases::read(&read_text(&file)?).map_err(|error| at(&file, &error))?;
         Ok((file, cases))
     };
     files.into_iter().filter(|file| holds_cases(file)).map(read).collect()
@@ -77,7 +77,7 @@ fn holds_cases(file: &Path) -> bool {
 }
 
 /// Formats errors as a compiler does, one per line: `file:line: message`.
-pub(crate) fn at(file: &Path, error: &RuleError) -> anyhow::Error {
+pub fn at(file: &Path, error: &RuleError) -> anyhow::Error {
     let file = file.display();
     let mistakes = error.lines().map(|(line, what)| match line {
         0 => format!("{file}: {what}"),

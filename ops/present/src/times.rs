@@ -38,7 +38,7 @@ pub fn now() -> Timestamp {
 
 /// The calendar year in UTC, from which certificate validity is counted.
 pub fn this_year() -> i32 {
-    calendar::date_time(now()).year().into()
+    now().to_utc().year().into()
 }
 
 /// The purpose of a time, which determines how a date or a duration is interpreted.

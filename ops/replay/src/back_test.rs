@@ -1,11 +1,11 @@
 //! Back-tests other detection rules and policies on a log. It uses the log's cached signals as far as they reach, and
 //! replays the remaining entries.
 
-use ops_present::moment::Moment;
 use super::replay::{Replay, ReplayedEntry, check_reached};
 use super::signals::{Coverage, EntryNotes, NeededSignals, SignalStore, SignalWriter};
 use anyhow::Result;
 use events::ids::LogIndex;
+use ops_present::moment::Moment;
 use projector::Projector;
 use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules, TrialStart};
 use std::sync::mpsc::sync_channel;

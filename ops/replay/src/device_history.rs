@@ -1,10 +1,10 @@
 //! Reconstructs a device's complete history from log files.
 
-use ops_present::moment::Moment;
 use super::replay::Replay;
 use anyhow::Result;
 use events::ids::{DeviceId, LogIndex};
 use nodes_client::exit::{REFUSED, coded};
+use ops_present::moment::Moment;
 use projector::FullHistory;
 use projector::view::{DeviceHistoryLine, DeviceSummary};
 use serde::Serialize;

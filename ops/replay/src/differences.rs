@@ -4,7 +4,6 @@
 //! Routine heartbeats change only a count and a time, and appear as numbers, not as differences.
 
 use super::affected::in_words;
-use ops_present::moment::Moment;
 use super::replay::{Replay, ReplayedEntry};
 use anyhow::{Context as _, Result};
 use events::batch::access;
@@ -13,6 +12,7 @@ use events::log::record::EntryBody;
 use events::time::Timestamp;
 use nodes_client::exit::{USAGE, coded};
 use nodes_storage::log_reader::HistoryEntry;
+use ops_present::moment::Moment;
 use projector::reasons::evidence;
 use projector::view::{FlagSubject, FlagView};
 use projector::{Change, Flag, Projector, WantOperation};

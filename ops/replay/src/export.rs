@@ -22,9 +22,9 @@ mod whole_file;
 pub use rows::{Filter, Table};
 pub use sheet::FileFormat;
 
-use ops_present::moment::{Moment, Span};
 use super::replay::Replay;
 use anyhow::Result;
+use ops_present::moment::{Moment, Span};
 use sheet::Sheet;
 use std::io::Write;
 use std::path::Path;

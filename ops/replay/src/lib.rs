@@ -43,12 +43,12 @@ use anyhow::{Context as _, Result};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use nodes_client::exit::{USAGE, coded};
-use platform::keyring_store::{KeyringStore, ReadError};
 use nodes_storage::disk::OsDisk;
 use nodes_storage::gaps::BACKFILL_FOLDER;
 use nodes_storage::horizon::HORIZON_FOLDER;
 use nodes_storage::log_reader::{History, LogReader};
 use nodes_storage::retention::{ARCHIVE_ID_FILE, MANIFEST_FILE};
+use platform::keyring_store::{KeyringStore, ReadError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

@@ -3,7 +3,6 @@
 
 use super::bytes_read::BytesRead;
 use super::errors::{advice, expired, refusal};
-use ops_present::moment::Moment;
 use super::read_ahead::ReadAhead;
 use anyhow::Result;
 use events::ids::LogIndex;
@@ -14,6 +13,7 @@ use nodes_storage::error::StorageError;
 use nodes_storage::horizon::read_record;
 use nodes_storage::log_reader::{EntryLocation, History, HistoryEntry, LogReader, LogReport};
 use nodes_storage::retention::{Manifest, MissingSegments};
+use ops_present::moment::Moment;
 use std::path::PathBuf;
 
 /// Several logs that are read in parallel.

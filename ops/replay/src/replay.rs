@@ -2,7 +2,6 @@
 
 use super::erasures::Erasures;
 use super::logs::Logs;
-use ops_present::moment::{Moment, Span};
 use super::rewrite::with_events_replaced;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
@@ -14,6 +13,7 @@ use events::vocabulary::signal::CustomerKey;
 use events::vocabulary::{Event, EventError, Tick};
 use nodes_client::exit::{CHECK_FAILED, coded};
 use nodes_storage::log_reader::HistoryEntry;
+use ops_present::moment::{Moment, Span};
 use projector::scenario::Note;
 use projector::settings::Settings;
 use projector::{AppliedEntry, ApplyError, Change, Effect, Outcomes, Projector};

@@ -9,13 +9,13 @@
 
 mod file;
 
-use ops_present::dirs::create_dir;
 use anyhow::{Context as _, Result};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use events::time::Timestamp;
 use file::{EntryRange, NotedEntry, NotesFile, Origin, Owner};
 use nodes_storage::SIGNALS_FOLDER;
+use ops_present::dirs::create_dir;
 use projector::scenario::{Note, Scenario, ScenarioSet};
 use projector::signal::SignalKind;
 use sha2::{Digest, Sha256};

@@ -4,7 +4,6 @@
 use super::erasures::Erasures;
 use super::errors::expired;
 use super::logs::Logs;
-use ops_present::moment::{Moment, Span};
 use super::open_segments;
 use super::replay::Replay;
 use anyhow::Result;
@@ -14,11 +13,12 @@ use events::log::horizon::Horizon;
 use events::time::Timestamp;
 use nodes_client::exit::{CHECK_FAILED, coded};
 use nodes_client::stderr::say;
-use platform::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::error::StorageError;
 use nodes_storage::log_reader::EntryLocation;
 use nodes_storage::replay_snapshots::{OpenPoint, PointError, ReplaySnapshots};
+use ops_present::moment::{Moment, Span};
+use platform::entropy::OsEntropy;
 use std::path::PathBuf;
 use std::sync::Arc;
 

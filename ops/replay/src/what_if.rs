@@ -6,7 +6,6 @@
 //! does not change: a device that would have been restricted continues in the log as it really did.
 
 use super::differences::{CausePair, Differences, compare};
-use ops_present::moment::Moment;
 use super::replay::Replay;
 use super::rewrite::with_events_replaced;
 use anyhow::{Context as _, Result};
@@ -16,6 +15,7 @@ use events::log::record::EntryBody;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::{Event, OperationOrdered};
 use nodes_storage::log_reader::HistoryEntry;
+use ops_present::moment::Moment;
 use projector::{Effect, Projector, WantOperation};
 
 /// Commands that are not in the log are numbered from here, above the numbers of any batch.

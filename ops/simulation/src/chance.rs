@@ -2,8 +2,8 @@
 //! nothing here is secret.
 
 use edge_agent::platform::memory_flash::PowerCut;
-use platform::entropy::Entropy;
 use parking_lot::Mutex;
+use platform::entropy::Entropy;
 use rand_core::{Infallible, TryCryptoRng, TryRng};
 
 #[derive(Clone, Debug)]

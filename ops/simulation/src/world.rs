@@ -32,9 +32,9 @@ use days::Incident;
 use edge_agent::machine::RequestId;
 use events::ids::FlagId;
 use lives::LifeEvent;
+use packets::PacketFaults;
 use platform::clock::Clock as _;
 use platform::fake_clock::FakeClock;
-use packets::PacketFaults;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

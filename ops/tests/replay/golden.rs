@@ -10,7 +10,6 @@ use crate::{muster, muster_json, path};
 use events::identity::key::SigningKey;
 use events::ids::{DeviceId, RolloutId};
 use events::time::Timestamp;
-use protocol::update::{Offer, UpdateScope};
 use events::vocabulary::provisioning::{RewrappedDevice, RewrappedLot};
 use events::vocabulary::rejection::{RejectionCount, RejectionReason, TamperReason};
 use events::vocabulary::shared::{OperationKind, Wrapped};
@@ -22,6 +21,7 @@ use events::vocabulary::{
     UpdateCreated, UpdatePaused, UpdateResumed,
 };
 use projector::Outcome;
+use protocol::update::{Offer, UpdateScope};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use testkit::terminal::Terminal;

@@ -164,8 +164,7 @@ fn an_impossible_plan_is_refused_before_anything_is_written() {
 fn an_interrupted_run_leaves_no_partial_files() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
-    let mut muster =
-        command(&["make-log", "--devices", "1000", "--heartbeats", "4000000000", "--progress"]);
+    let mut muster = command(&["make-log", "--devices", "1000", "--heartbeats", "4000000000", "--progress"]);
     muster.args(["--out", path(&out)]).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut running = muster.spawn().unwrap();
     let mut said = BufReader::new(running.stderr.take().unwrap()).lines();

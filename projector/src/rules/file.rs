@@ -118,7 +118,7 @@ fn line_of(text: &str, part: &Range<usize>) -> usize {
 /// A hint that lists the units for which the number is in range: `; add a unit, as in "15m" or "15h"`.
 fn with_units(number: &str, allowed: &RangeInclusive<u64>) -> String {
     let is_allowed = |time: &String| {
-        humantime::parse_duration(time).is_ok_and(|time| allowed.contains(&(time.as_millis() as u64)))
+        span::read_exactly(time).is_some_and(|time| allowed.contains(&(time.as_millis() as u64)))
     };
     let times: Vec<_> =
         ["s", "m", "h", "d"].map(|unit| format!("{number}{unit}")).into_iter().filter(is_allowed).collect();
@@ -318,9 +318,9 @@ impl<'a> Reader<'a> {
         {
             return self.refuse(&item.span(), format!("`{key}`: {ambiguous}"));
         }
-        let millis = humantime::parse_duration(&text).map(|time| u64::try_from(time.as_millis()));
+        let millis = span::read_exactly(&text).map(|time| u64::try_from(time.as_millis()));
         match millis {
-            Ok(Ok(millis)) if value.is_str() && !is_month && allowed.contains(&millis) => Ok(millis),
+            Some(Ok(millis)) if value.is_str() && !is_month && allowed.contains(&millis) => Ok(millis),
             _ => {
                 let hint = match text.trim_end_matches('M') {
                     _ if is_number => with_units(&text, &allowed),

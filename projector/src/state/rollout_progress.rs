@@ -7,8 +7,8 @@
 use super::level::Since;
 use events::ids::{DeviceId, Slot};
 use events::time::Timestamp;
-use protocol::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS, minutes_until_open};
 use events::vocabulary::rollout::{RolloutPlan, UpdateReported};
+use protocol::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS, minutes_until_open};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

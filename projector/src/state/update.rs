@@ -10,8 +10,8 @@ use super::rollout_progress::RolloutProgress;
 use crate::vocabulary::{RolloutEnding, RolloutStatus};
 use events::ids::{DeviceId, LogIndex, LotId, RolloutId};
 use events::time::{MINUTE_MILLIS, Timestamp};
-use protocol::update::{Offer, SignedOffer, cohort};
 use events::vocabulary::update::RolloutRules;
+use protocol::update::{Offer, SignedOffer, cohort};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

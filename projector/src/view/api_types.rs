@@ -10,12 +10,12 @@ use events::ids::{
     SourceId, StationId,
 };
 use events::time::Timestamp;
-use protocol::update::UpdateScope;
 use events::vocabulary::license::Plan;
 use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::rollout::RolloutPlan;
 use events::vocabulary::shared::{ComponentKind, FlagKind, Legitimacy, OperationKind, Suite};
 use events::vocabulary::update::RolloutRules;
+use protocol::update::UpdateScope;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

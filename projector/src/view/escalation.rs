@@ -384,6 +384,6 @@ impl WorkingState {
 fn lasts(rung: &EscalationStep, repeats: u8) -> String {
     match rung.kind {
         OperationKind::Revoke => "good".to_owned(),
-        _ => humantime::format_duration(std::time::Duration::from_millis(rung.lasts_at(repeats))).to_string(),
+        _ => events::span::millis_in_words(rung.lasts_at(repeats)),
     }
 }

@@ -14,11 +14,11 @@ use crate::vocabulary::RolloutEnding;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, Epoch, LotId, RecordDigest, RolloutId, Slot};
 use events::time::Timestamp;
-use protocol::update::{CANNOT_DOWNLOAD, UpdateFailure};
 use events::vocabulary::UpdateReported;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::rollout::RolloutPlan;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
+use protocol::update::{CANNOT_DOWNLOAD, UpdateFailure};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 

@@ -2,12 +2,12 @@
 
 use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::World;
-use protocol::envelope::Header;
 use events::keyring::KeyNumbers;
 use events::vocabulary::KeyringChanged;
 use events::vocabulary::challenge::{abilities::HAS_EXTENSIONS, extensions::READS_TRUST_BUNDLES};
 use events::vocabulary::shared::OperationKind;
 use projector::Outcome;
+use protocol::envelope::Header;
 
 pub(crate) fn promote_second_set(world: &mut World, stolen_through: u32) -> Outcome {
     let key_sets = KeyNumbers { oldest: 1, active: 2, newest: 2, stolen_through };

@@ -5,9 +5,6 @@ use crate::terminal::{self, COMMITTED, Terminal};
 use crate::updates::{beat, boots, fleet, keep_working, rollout, view};
 use crate::world::{DAY, HOUR, LOT, World, code, device, lot, station};
 use events::ids::{DeviceId, LotId, RolloutId, Slot, StationId};
-use protocol::update::{
-    CANNOT_DOWNLOAD, DOWNLOAD_WORKS, Offer, UpdateFailure, UpdateScope, cohort, with_failure,
-};
 use events::vocabulary::heartbeat::condition::KNOWS_PLANS;
 use events::vocabulary::rollout::{FirstPhase, RolloutPlan, UpdateWindow};
 use events::vocabulary::shared::OperationKind;
@@ -18,6 +15,9 @@ use events::vocabulary::{
 };
 use projector::view::{DownloadFault, RolloutDeviceState, RolloutEnding, RolloutStatus};
 use projector::{Decline, Effect, Notice, Outcome};
+use protocol::update::{
+    CANNOT_DOWNLOAD, DOWNLOAD_WORKS, Offer, UpdateFailure, UpdateScope, cohort, with_failure,
+};
 
 const OTHER_LOT: LotId = LotId::from_bytes([9; 4]);
 const HOOK_FAILED: u8 = UpdateFailure::HookFailed as u8;

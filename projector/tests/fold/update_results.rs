@@ -6,13 +6,13 @@ use crate::terminal::Terminal;
 use crate::updates::{beat, boots, fleet, keep_working, rollout, view};
 use crate::world::{DAY, HOUR, LOT, World};
 use events::ids::{Generation, LotId};
-use protocol::update::{UpdateFailure, UpdateScope};
 use events::vocabulary::heartbeat::condition::{KNOWS_PLANS, RESTRICTED};
 use events::vocabulary::rejection::TamperReason;
 use events::vocabulary::rollout::RolloutPlan;
 use events::vocabulary::*;
 use projector::view::{RolloutEnding, RolloutObstacles, RolloutStatus};
 use projector::{Decline, Outcome};
+use protocol::update::{UpdateFailure, UpdateScope};
 
 const ALL: &[(u16, u32)] = &[(1_000, 0)];
 const LATER_LOT: LotId = LotId::from_bytes([9; 4]);

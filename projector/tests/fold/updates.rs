@@ -6,12 +6,12 @@ use crate::world::{DAY, HOUR, LOT, World, device_id};
 use events::batch::HeartbeatRow;
 use events::ids::RolloutId;
 use events::time::Timestamp;
-use protocol::update::{Offer, SignedOffer, UpdateFailure, UpdateScope, cohort, with_failure};
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use events::vocabulary::update::{RolloutPhase, RolloutRules};
 use events::vocabulary::{ScenariosAdopted, UpdateAborted, UpdateCreated, UpdatePaused, UpdateResumed};
 use projector::view::{FlagSubject, RolloutEnding, RolloutStatus, RolloutView};
 use projector::{Decline, Effect, HeartbeatOutcome, Notice, Outcome};
+use protocol::update::{Offer, SignedOffer, UpdateFailure, UpdateScope, cohort, with_failure};
 
 pub(crate) fn rollout(n: u8) -> RolloutId {
     RolloutId::from_bytes([n; 16])

@@ -5,10 +5,10 @@ use super::report::Measurement;
 use super::stage::Stage;
 use super::terminals::{Terminal, refusal};
 use anyhow::{Result, anyhow};
+use ops_demo::attacker::{ScriptedTerminal, SessionAnswer, SessionRequest};
 use protocol::envelope::Ticket;
 use std::sync::Arc;
 use std::time::Duration;
-use ops_demo::attacker::{ScriptedTerminal, SessionAnswer, SessionRequest};
 
 /// Activations in flight, fewer than the nodes' pools accept.
 const ACTIVATING: usize = 256;

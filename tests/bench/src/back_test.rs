@@ -5,13 +5,13 @@
 
 use super::goals::{self, Goal, at_most};
 use super::table::{Row, markdown};
-use tests_lab::generated::cluster::{answer, make_log};
 use anyhow::{Result, ensure};
 use serde::Serialize;
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
+use tests_lab::generated::cluster::{answer, make_log};
 
 /// The goals are for this many days.
 const GOAL_DAYS: f64 = 7.0;
@@ -49,7 +49,7 @@ pub fn run(programs: &[&Path], devices: u32, days: u64, say: &dyn Fn(&str)) -> R
     let flags = format!(
         "--devices {devices} --heartbeats {heartbeats} --interval {INTERVAL_SECONDS} --incidents {INCIDENTS}"
     );
-    let made = make_log(programs[programs.len() - 1], &dir.path().join("data"), &flags)?;
+    let made = make_log(&dir.path().join("data"), &flags)?;
     let mut builds = Vec::new();
     for muster in programs {
         say(&format!("back-tests with {}", muster.display()));

@@ -5,12 +5,12 @@ use super::plain_load::PlainLoad;
 use super::servers::{connect, plain_server, spawn_self, tls};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use protocol::envelope::heartbeat::HEARTBEAT_BYTES;
 use futures::{FutureExt as _, StreamExt as _};
-use std::path::Path;
-use std::time::Duration;
 use ops_demo::children::Child;
 use ops_demo::wait;
+use protocol::envelope::heartbeat::HEARTBEAT_BYTES;
+use std::path::Path;
+use std::time::Duration;
 
 const SUBJECT: &str = "echo";
 const GROUP: &str = "echoes";

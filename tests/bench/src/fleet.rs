@@ -10,19 +10,19 @@ use super::{Plan, log_bytes};
 use crate::table::{Row, markdown};
 use anyhow::{Context as _, Result, ensure};
 use async_nats::ConnectOptions;
-use ops_present::output::thousands;
-use protocol::envelope::heartbeat::HeartbeatHead;
-use protocol::envelope::{HeartbeatStatus, RequestDigest};
 use events::ids::Sequence;
 use events::vocabulary::heartbeat::HeartbeatBody;
 use nodes_storage::LOG_FOLDER;
+use ops_demo::cluster::{LocalCluster, LocalPlan, REGION, sources};
+use ops_demo::wait;
+use ops_present::output::thousands;
+use protocol::envelope::heartbeat::HeartbeatHead;
+use protocol::envelope::{HeartbeatStatus, RequestDigest};
 use serde::Serialize;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use ops_demo::cluster::{LocalCluster, LocalPlan, REGION, sources};
 use tests_lab::generated::ActiveFleet;
-use ops_demo::wait;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Unmeasured heartbeats of each terminal. NATS picks one of three nodes for each, so after eight of them a node has

@@ -6,14 +6,14 @@ use super::Plan;
 use super::plain_load::PlainLoad;
 use super::servers::{ask_jetstream, connect, is_stored, tls};
 use anyhow::{Context as _, Result};
-use serde_json::json;
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
 use ops_demo::children::Child;
 use ops_demo::cluster::nats::spawn_server;
 use ops_demo::ports;
 use ops_demo::wait;
+use serde_json::json;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const SUBJECT: &str = "beats";
 const STREAM: &str = "BEATS";

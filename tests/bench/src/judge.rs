@@ -9,9 +9,6 @@ use super::servers::{ask_jetstream, connect};
 use anyhow::{Context as _, Result, bail};
 use async_nats::{Client, Message, Subject};
 use bytes::Bytes;
-use protocol::envelope::{
-    Header, HeartbeatStatus, MessageKind, RequestDigest, ResumptionSecret, SessionKeys, VerdictBody,
-};
 use events::ids::{DeviceId, Epoch, Sequence};
 use events::time::Timestamp;
 use events::vocabulary::shared::{Factors, Legitimacy, Suite};
@@ -19,6 +16,9 @@ use futures::{FutureExt as _, StreamExt as _};
 use nodes::egress::Sealer;
 use platform::clock::{Clock as _, SystemClock};
 use platform::entropy::OsEntropy;
+use protocol::envelope::{
+    Header, HeartbeatStatus, MessageKind, RequestDigest, ResumptionSecret, SessionKeys, VerdictBody,
+};
 use serde_json::json;
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -4,22 +4,22 @@ use super::Plan;
 use super::machine::Machine;
 use super::processes::resident_bytes_of_nodes;
 use anyhow::{Result, ensure};
-use ops_present::output::thousands;
-use ops_present::times::{DAY_MILLIS, now};
 use events::ids::LicenseId;
 use nodes_api::ROWS_MAX;
 use nodes_api::billing::{LicenseResult, LicenseResults, PaymentRow, RecordPayments};
 use nodes_client::Api;
+use ops_demo::cluster::members::DevCluster;
+use ops_demo::cluster::{LocalCluster, LocalPlan};
+use ops_demo::wait;
+use ops_present::output::thousands;
+use ops_present::times::{DAY_MILLIS, now};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use ops_demo::cluster::members::DevCluster;
-use ops_demo::cluster::{LocalCluster, LocalPlan};
 use tests_lab::generated::ActiveFleet;
-use ops_demo::wait;
 
 /// The import makes the first one.
 const PAYMENTS: u64 = 12;

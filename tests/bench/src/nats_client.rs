@@ -1,13 +1,13 @@
 //! A minimal NATS client for terminals that log in through the auth callout. It takes little CPU time from the servers on
 //! the same machine, and never retries, so that every attempt can be counted.
 
-use tests_lab::auth_callout::{Terminal, signed};
 use anyhow::{Context as _, Result, ensure};
 use data_encoding::BASE64URL_NOPAD;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use tests_lab::auth_callout::{Terminal, signed};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;

@@ -10,14 +10,14 @@ use super::servers::{connect, spawn_self};
 use anyhow::{Context as _, Result, ensure};
 use async_nats::Subject;
 use bytes::Bytes;
-use protocol::envelope::heartbeat::HeartbeatHead;
-use protocol::envelope::{HeartbeatStatus, RequestDigest, SessionKeys};
 use events::ids::{DeviceId, Sequence};
 use events::vocabulary::heartbeat::HeartbeatBody;
+use ops_demo::children::Child;
+use protocol::envelope::heartbeat::HeartbeatHead;
+use protocol::envelope::{HeartbeatStatus, RequestDigest, SessionKeys};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use ops_demo::children::Child;
 
 /// Heartbeats go to `judged.<worker>.<connection>.<device>`. The answer to each goes to the same tokens below `verdicts`,
 /// followed by its sequence, since JetStream does not keep the inbox of a message.

@@ -3,13 +3,13 @@
 use super::Plan;
 use anyhow::{Context as _, Result, bail};
 use async_nats::{Client, ConnectOptions};
+use ops_demo::children::{Child, spawn};
+use ops_demo::cluster::nats::{Certified, certify, spawn_server};
+use ops_demo::ports;
 use serde_json::Value;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf, absolute};
 use std::process::Command;
-use ops_demo::children::{Child, spawn};
-use ops_demo::cluster::nats::{Certified, certify, spawn_server};
-use ops_demo::ports;
 
 /// A nats-server without users, with these settings. Returns its URL, too.
 pub fn plain_server(binary: &Path, dir: &Path, settings: &str) -> Result<(String, Child)> {

@@ -8,13 +8,8 @@ use super::servers::connect_terminal;
 use super::terminals::Terminal;
 use anyhow::{Context as _, Result};
 use async_nats::ConnectOptions;
-use protocol::envelope::Ticket;
-use protocol::envelope::ticket::encode_hello;
 use events::ids::GATE;
 use nodes::bus::subject::UpKind;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
 use ops_demo::attacker::ScriptedTerminal;
 use ops_demo::cluster::members::DevCluster;
 use ops_demo::cluster::nats::{NatsServer, User};
@@ -22,6 +17,11 @@ use ops_demo::cluster::sales::{import, issue_codes};
 use ops_demo::cluster::{LocalCluster, LocalPlan, sources};
 use ops_demo::factory::burn;
 use ops_demo::wait;
+use protocol::envelope::Ticket;
+use protocol::envelope::ticket::encode_hello;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Logins are not measured here, so the server need not pace them.
 const LOGINS_PER_SECOND: u32 = 100_000;

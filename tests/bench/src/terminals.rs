@@ -2,9 +2,9 @@
 
 use super::load::Request;
 use async_nats::Subject;
-use protocol::envelope::{HeartbeatStatus, Refusal};
 use nodes::bus::subject::UpKind;
 use ops_demo::attacker::ScriptedTerminal;
+use protocol::envelope::{HeartbeatStatus, Refusal};
 
 /// The most heartbeats of one terminal in flight. Earlier ones count as answered.
 const UNDER_WAY_MAX: u32 = 64;

@@ -6,12 +6,12 @@ use async_nats::Auth;
 use events::identity::nkey::NatsKey;
 use events::ids::DeviceId;
 use events::keyring::Keyring;
-use std::path::Path;
 use ops_demo::cluster::members::DevCluster;
 use ops_demo::cluster::nats::{NatsServer, User};
 use ops_demo::cluster::sales::import;
 use ops_demo::cluster::{LocalCluster, LocalPlan, sources};
 use ops_demo::factory::{BurnedLot, burn};
+use std::path::Path;
 
 /// The running fixture. Dropping it stops all processes.
 pub struct CalloutStage {

@@ -225,7 +225,11 @@ fn pure_crates_use_no_clock_file_network_or_entropy() {
         "OsRng",
     ];
     let mut wrong = Vec::new();
-    for path in ["events", "events/protocol", "projector"].into_iter().flat_map(sources_of).filter(|path| !is_for_tests(path)) {
+    for path in ["events", "events/protocol", "projector"]
+        .into_iter()
+        .flat_map(sources_of)
+        .filter(|path| !is_for_tests(path))
+    {
         let text = std::fs::read_to_string(&path).unwrap();
         for (number, line) in code(&text) {
             if let Some(what) = IMPURE.iter().find(|what| line.contains(**what)) {
@@ -278,6 +282,15 @@ fn no_source_file_has_unfinished_work_markers() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn a_test_reports_its_skip_instead_of_printing_it() {
+    let sources = files().into_iter().filter(|path| path.extension() == Some("rs".as_ref()));
+    let prints = |path: &PathBuf| {
+        std::fs::read_to_string(path).unwrap().to_lowercase().contains(concat!("ln!(\"", "skip"))
+    };
+    assert_eq!(Vec::from_iter(sources.filter(prints)), [] as [PathBuf; 0], "use `testkit::skip`");
 }
 
 /// The number of protocol rules in docs/internals/protocol.md. Each has a test named after its number.
@@ -335,7 +348,8 @@ fn the_authorizer_links_neither_the_server_nor_the_command_line() {
 
 #[test]
 fn customers_install_no_test_code() {
-    let is_test_code = |line: &str| ["testkit ", "muster-lab ", "muster-bench "].iter().any(|name| line.starts_with(name));
+    let is_test_code =
+        |line: &str| ["testkit ", "muster-lab ", "muster-bench "].iter().any(|name| line.starts_with(name));
     assert!(linked_into("tests").lines().any(is_test_code), "the tests link it, or this check sees nothing");
     for member in ["ops", "edge-agent"] {
         assert_eq!(linked_into(member).lines().find(|line| is_test_code(line)), None);
@@ -374,8 +388,10 @@ fn only_tasks_for_one_connection_or_request_bypass_the_supervisor() {
 
 #[test]
 fn no_client_spells_out_a_route() {
-    let sources =
-        members().filter(|member| may_import(member, "nodes/client") && !["tests", "tests/bench"].contains(member)).chain(["nodes/client"]).flat_map(sources_of);
+    let sources = members()
+        .filter(|member| may_import(member, "nodes/client") && !["tests", "tests/bench"].contains(member))
+        .chain(["nodes/client"])
+        .flat_map(sources_of);
     for path in sources.filter(|path| !is_for_tests(path)) {
         let text = std::fs::read_to_string(&path).unwrap();
         let route = code(&text).find(|(_, line)| line.contains("\"/v1/") || line.contains("\"/v2/"));

@@ -98,7 +98,7 @@ async fn wait_until_it_waits(pod: &Pod) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_guide_creates_a_working_cluster_and_a_node_that_lost_its_volume_never_bootstraps_again() {
     if !rustix::process::geteuid().is_root() {
-        eprintln!("SKIPPED: only root can give volumes the owners that they have in Kubernetes");
+        testkit::skip("only root can give volumes the owners that they have in Kubernetes");
         return;
     }
     let dir = tempfile::tempdir().unwrap();

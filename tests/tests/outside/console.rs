@@ -5,13 +5,13 @@ use events::ids::{DeviceId, GATE};
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use nodes_api::{DeviceDetail, DeviceLabel, Done, HeldPage, LabelUnits};
 use nodes_client::Api;
-use platform::entropy::OsEntropy;
 use ops_console::{Console, Guard};
+use ops_demo::dev::attacks;
+use ops_demo::dev::stage::Stage;
+use platform::entropy::OsEntropy;
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use ops_demo::dev::attacks;
-use ops_demo::dev::stage::Stage;
 use tokio::net::TcpListener;
 
 /// The page load limit in milliseconds. On a busy machine, the limit is a multiple of an empty page's load time.

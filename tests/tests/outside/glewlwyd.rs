@@ -1,10 +1,10 @@
 //! Login by OpenID Connect at a real provider: glewlwyd from Debian, with a database of this test.
 
+use ops_demo::children::{Child, spawn};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
-use ops_demo::children::{Child, spawn};
 use tests::team::{HttpResponse, TeamConsole, Visitor, small_cluster};
 use tests::wait::until_true;
 

@@ -4,20 +4,20 @@
 use crate::browser::Browser;
 use crate::console::{console_with, picture};
 use crate::page_checks::{DESKTOP, inspect};
-use ops_present::listing::pages;
 use events::vocabulary::shared::FlagKind;
 use nodes_api::{CaseQuery, CodesDone, Done, FlagQuery, endpoints};
 use nodes_client::Api;
 use nodes_client::context::Context;
+use ops_demo::dev::sample_data;
+use ops_demo::{children, wait};
+use ops_present::listing::pages;
 use serde_json::json;
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
-use ops_demo::dev::sample_data;
-use ops_demo::{children, wait};
-use tests_lab::generated::cluster::GeneratedCluster;
 use tests::team::TeamConsole;
+use tests_lab::generated::cluster::GeneratedCluster;
 
 const PATIENCE: Duration = Duration::from_secs(900);
 const LARGE_DEVICES: u32 = 100_000;

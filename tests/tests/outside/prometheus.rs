@@ -1,10 +1,10 @@
 //! Tests the example scrape configuration, the alert rules and the dashboard against a real Prometheus.
 
+use ops_demo::ports;
 use serde_json::Value;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
-use ops_demo::ports;
 
 const PATIENCE: Duration = Duration::from_secs(180);
 

@@ -3,13 +3,13 @@
 
 use crate::browser::Browser;
 use crate::console::{console_of, picture};
+use ops_demo::agents::AgentHome;
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use ops_demo::agents::AgentHome;
 use testkit::http::serve_file;
 
 const PATIENCE: Duration = Duration::from_secs(180);

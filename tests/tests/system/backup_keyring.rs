@@ -16,7 +16,7 @@ fn a_keyring_inside_a_directory_that_is_backed_up_is_left_out() {
         );
     shell.run(&cluster);
     let upload = if shell.run("command -v rclone || :").is_empty() {
-        eprintln!("SKIPPED in part: rclone is missing");
+        testkit::skip("rclone is missing");
         String::new()
     } else {
         format!("--upload '{}'", tests::root().join("ops/deploy/backup/upload-rclone").display())

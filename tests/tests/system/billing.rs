@@ -7,10 +7,14 @@ mod support;
 mod version_1;
 
 use crate::support::{CommandOutput, muster};
-use ops_present::times::{DAY_MILLIS, now};
 use events::ids::GATE;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use nodes_api::endpoint::Address;
+use ops_demo::agents::{AgentHome, AgentPlan, RunningAgent};
+use ops_demo::children::{Child, spawn};
+use ops_demo::cluster::sales::import;
+use ops_demo::factory::burn_lot;
+use ops_present::times::{DAY_MILLIS, now};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -18,10 +22,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
-use ops_demo::agents::{AgentHome, AgentPlan, RunningAgent};
-use ops_demo::children::{Child, spawn};
-use ops_demo::cluster::sales::import;
-use ops_demo::factory::burn_lot;
 use tests::TemporaryStage;
 use tests::wait::{until, until_true};
 

@@ -3,8 +3,8 @@
 use crate::support::muster;
 use nodes_api::{CasePage, DevicePage, Done, ScenariosInForce};
 use nodes_client::Api;
-use platform::entropy::OsEntropy;
 use ops_console::{Console, Guard};
+use platform::entropy::OsEntropy;
 use reqwest::header::{COOKIE, LOCATION, ORIGIN, SET_COOKIE};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
 //! The console's totals and labels, and its forms for plans and codes.
 
-use ops_present::listing::pages;
 use events::ids::DeviceId;
 use nodes_api::{DevicePage, FindCode, PlainCode, endpoints};
+use ops_present::listing::pages;
 use projector::view::LicenseDetails;
 use reqwest::Method;
 use serde_json::{Value, json};

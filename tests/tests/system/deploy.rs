@@ -158,7 +158,7 @@ fn compose_setup_can_be_rerun_after_a_failure_and_never_overwrites_a_cluster() {
     let compose = Compose::new("");
     let at = |name| compose.at(name);
     if std::process::Command::new("openssl").arg("version").output().is_err() {
-        eprintln!("SKIPPED: no openssl");
+        testkit::skip("no openssl");
         return;
     }
     std::fs::write(at("broken"), "cluster").unwrap();

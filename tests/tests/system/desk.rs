@@ -7,8 +7,8 @@ mod calls;
 mod subscriptions;
 
 use calls::{Calls, Desk};
-use ops_present::times::{DAY_MILLIS, now};
 use events::time::Timestamp;
+use ops_present::times::{DAY_MILLIS, now};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tests::team::{TeamConsole, Visitor, add_tokens};

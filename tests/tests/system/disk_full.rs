@@ -4,10 +4,10 @@
 //! Mounting the small file system requires root. Without it, the test prints a message and is skipped.
 
 use nodes_storage::disk::{Disk, OsDisk};
+use ops_demo::cluster::evidence;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use ops_demo::cluster::evidence;
 use tests::wait::block_until;
 
 /// A file system in memory; it is gone when this is dropped.
@@ -62,7 +62,7 @@ async fn a_full_disk_stops_one_node_with_a_message_and_loses_nothing() {
     std::fs::rename(&data, &kept).unwrap();
     let Some(disk) = SmallDisk::mount(&data, 600 << 20) else {
         std::fs::rename(&kept, &data).unwrap();
-        eprintln!("SKIPPED: no right to mount a small file system");
+        testkit::skip("no right to mount a small file system");
         return;
     };
     let copied = Command::new("cp").arg("-a").arg(format!("{}/.", kept.display())).arg(&data).status();

@@ -1,17 +1,17 @@
 //! An authorized NATS user sends malformed messages on every subject, while legitimate terminals must keep working.
 
 use async_nats::Client;
-use ops_replay::{Replay, open_log, read_keyring};
 use events::batch::access;
-use protocol::envelope::{Header, MessageKind};
 use events::ids::{DeviceId, Epoch, Sequence};
 use events::limits::MESSAGE_BYTES_MAX;
 use events::vocabulary::Event;
 use futures::StreamExt;
-use std::time::{Duration, Instant};
 use ops_demo::cluster::nats::connect;
 use ops_demo::cluster::sources::{GUESSER, GUESSER_TOKEN};
 use ops_demo::dev::stage::Stage;
+use ops_replay::{Replay, open_log, read_keyring};
+use protocol::envelope::{Header, MessageKind};
+use std::time::{Duration, Instant};
 
 const KINDS: [&str; 6] = ["hello", "activation", "resume", "heartbeat", "tamper", "update"];
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -79,7 +79,7 @@ fn the_tutorial_plays_a_stream_and_stops_a_clone_in_twelve_commands() {
     const TUTORIAL: &str = "docs/start/tutorial.md";
     assert!(script(TUTORIAL).lines().count() <= 12);
     if ["ffmpeg", "curl"].iter().any(|program| Command::new(program).output().is_err()) {
-        return eprintln!("SKIPPED: ffmpeg or curl is missing");
+        return testkit::skip("ffmpeg or curl is missing");
     }
     let [start, load, publish, proxy, play, clone, prove, steal, explain] =
         blocks(TUTORIAL, "sh").try_into().unwrap();

@@ -78,7 +78,7 @@ other_chip="helper = [\"$helper\", \"$PWD/pirate.conf\"]"
 fn shell_with(programs: &str) -> Option<Shell> {
     let mut shell = Shell::start();
     if !shell.run(&format!("type {programs} >/dev/null || echo missing")).is_empty() {
-        eprintln!("SKIPPED: one of `{programs}` is missing (Debian: swtpm tpm2-tools softhsm2 opensc)");
+        testkit::skip(&format!("one of `{programs}` is missing (Debian: swtpm tpm2-tools softhsm2 opensc)"));
         return None;
     }
     shell.run(&format!("authorizer=http://{}\n{FUNCTIONS}", ops_demo::ports::free(1).unwrap()[0]));

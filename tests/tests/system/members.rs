@@ -1,9 +1,9 @@
 //! Replaces a node that has permanently lost its disk, using operator commands, while terminals send heartbeats.
 
 use crate::support::{muster, muster_json};
-use std::path::Path;
 use ops_demo::cluster::evidence;
 use ops_demo::dev::stage::Stage;
+use std::path::Path;
 use tests::wait::until_true;
 
 /// The members' ids and states, as `muster member list` reports them.

@@ -1,12 +1,12 @@
 //! Tests valid files that do not belong to this node. `node --check` and startup report the cause and the next step.
 
 use crate::support::{muster, muster_json};
+use ops_demo::children::{self, Child};
+use ops_demo::ports;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use ops_demo::children::{self, Child};
-use ops_demo::ports;
 use tests::wait::until;
 
 const CONFIG: &str = "c/nodes/1/node.toml";

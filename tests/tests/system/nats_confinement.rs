@@ -2,9 +2,9 @@
 
 use async_nats::{Client, ConnectOptions, Event};
 use futures::{FutureExt, StreamExt};
-use std::time::Duration;
 use ops_demo::cluster::nats::{NatsServer, Permissions, User, start};
 use ops_demo::ports;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 

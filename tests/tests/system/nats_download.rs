@@ -21,7 +21,7 @@ fn bash_in(dir: &Path, script: &str) -> Command {
 #[test]
 fn only_the_pinned_release_is_installed_and_the_wheel_is_tried_only_on_request() {
     if Command::new("curl").arg("--version").output().is_err() {
-        eprintln!("SKIPPED: no curl");
+        testkit::skip("no curl");
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -120,7 +120,7 @@ impl Machine {
     fn new() -> Option<Self> {
         for tool in ["curl", "gpg", "apt-get", "dpkg-deb"] {
             if Command::new(tool).arg("--version").output().is_err() {
-                eprintln!("SKIPPED: no {tool}");
+                testkit::skip(&format!("no {tool}"));
                 return None;
             }
         }

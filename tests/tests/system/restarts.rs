@@ -1,8 +1,8 @@
 //! Nodes are stopped, killed and started again: nothing that was acknowledged is lost, and terminals go on.
 
-use std::time::{Duration, Instant};
 use ops_demo::cluster::evidence;
 use ops_demo::dev::stage::Stage;
+use std::time::{Duration, Instant};
 use tests::TemporaryStage;
 
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -1,9 +1,9 @@
 //! Tests that a node turns its snapshots into replay snapshots, and that commands and the API replay from them.
 
+use ops_demo::wait;
 use serde_json::{Value, json};
 use std::process::Command;
 use std::time::Duration;
-use ops_demo::wait;
 use tests_lab::generated::cluster::{GeneratedCluster, answer};
 
 #[tokio::test(flavor = "multi_thread")]

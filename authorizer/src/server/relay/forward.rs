@@ -3,7 +3,7 @@
 use super::admission::admit;
 use super::buffers::{BufferedBody, SMALL_BYTES};
 use super::queue::Queue;
-use super::upstream::{self, RequestBody, UpstreamBody};
+use super::upstream::{RequestBody, UpstreamBody};
 use super::{Relay, headers};
 use crate::config::{AuthorizerMode, HttpServer, Mode, Route};
 use crate::decision::{Allowed, Refusal, Stream};
@@ -151,12 +151,12 @@ impl Relay {
     ) -> Sent<UpstreamBody> {
         let is_websocket = headers::is_websocket(&request);
         let send = async {
-            let mut response = self.pool.send(server, request, stream).await?;
+            let mut response = self.upstream.send(server, request, stream).await?;
             if response.status() != StatusCode::SWITCHING_PROTOCOLS {
                 return Ok((response, None));
             }
             anyhow::ensure!(is_websocket, "it switched protocols without being asked to");
-            let websocket = upstream::upgrade(&mut response).await?;
+            let websocket = hyper::upgrade::on(&mut response).await?;
             Ok((response, Some(websocket)))
         };
         send.await.map_err(|error| self.count_failure(server, &error))

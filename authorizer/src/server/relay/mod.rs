@@ -33,7 +33,7 @@ const SPARE_CONNECTIONS: usize = 1_024;
 /// The state shared by all relayed requests.
 struct Relay {
     shared: Arc<Shared>,
-    pool: upstream::Pool,
+    upstream: upstream::Upstream,
     queues: queue::Queues,
     buffers: buffers::Buffers,
     /// Each write that waits for its response outside a queue holds a reference.
@@ -61,7 +61,7 @@ impl Relay {
 pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener) {
     let relay = Arc::new(Relay {
         shared: shared.clone(),
-        pool: upstream::Pool::default(),
+        upstream: upstream::Upstream::new(),
         queues: queue::Queues::default(),
         buffers: buffers::Buffers::default(),
         writes: Arc::default(),
@@ -78,7 +78,6 @@ pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener) {
         loop {
             sleep(REVIEW_EVERY).await;
             shared.authorizer.review_streams(shared.clock.now());
-            relay.pool.sweep();
         }
     };
     tokio::select! {

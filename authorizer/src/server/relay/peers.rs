@@ -9,13 +9,12 @@ use bytes::Bytes;
 use futures::future::join_all;
 use http_body_util::Full;
 use hyper::Request;
-use hyper::client::conn::http1;
-use hyper::header::HOST;
-use hyper_util::rt::TokioIo;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
 
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -54,25 +53,18 @@ async fn ask_all(shared: &Shared, peer: &HttpServer, queries: &[Bytes]) -> Resul
 }
 
 async fn ask(shared: &Shared, address: SocketAddr, queries: &[Bytes]) -> Result<()> {
-    let socket = TcpStream::connect(address).await?;
-    socket.set_nodelay(true)?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await?;
-    let exchange = async move {
-        for query in queries {
-            let request = Request::post(RENEWALS_ROUTE).header(HOST, address.to_string());
-            sender.ready().await?;
-            let response = sender.send_request(request.body(Full::new(query.clone()))?).await?;
-            ensure!(
-                response.status().is_success(),
-                "status {}; expected the `listen` address of an authorizer 0.3.0 or later, with the same cluster and audience",
-                response.status()
-            );
-            let answer = read_body(response.into_body(), RENEWALS_BYTES_MAX).await;
-            let applied =
-                answer.and_then(|answer| shared.authorizer.apply_renewals(&answer, shared.clock.now()));
-            applied.map_err(|refusal| anyhow!("invalid answer: {}", refusal.reason()))?;
-        }
-        Ok(())
-    };
-    tokio::join!(exchange, connection).0
+    let client = Client::builder(TokioExecutor::new()).build_http();
+    for query in queries {
+        let request = Request::post(format!("http://{address}{RENEWALS_ROUTE}"));
+        let response = client.request(request.body(Full::new(query.clone()))?).await?;
+        ensure!(
+            response.status().is_success(),
+            "status {}; expected the `listen` address of an authorizer 0.3.0 or later, with the same cluster and audience",
+            response.status()
+        );
+        let answer = read_body(response.into_body(), RENEWALS_BYTES_MAX).await;
+        let applied = answer.and_then(|answer| shared.authorizer.apply_renewals(&answer, shared.clock.now()));
+        applied.map_err(|refusal| anyhow!("invalid answer: {}", refusal.reason()))?;
+    }
+    Ok(())
 }

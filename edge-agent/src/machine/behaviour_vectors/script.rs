@@ -10,13 +10,6 @@ use super::super::saved::{SavedSession, SavedState};
 use super::super::settings::Settings;
 use super::offered;
 use data_encoding::HEXLOWER;
-use protocol::envelope::answer::GrantBody;
-use protocol::envelope::session::EpochBinding;
-use protocol::envelope::{
-    Answer, Directive, ExporterSecret, HeartbeatStatus, ReceivedActivation, ReceivedResume, Refusal,
-    RequestDigest, ResumptionSecret, SuiteSet, Ticket, VerdictBody, after_activation, after_resume,
-    seal_activation_answer, seal_resume_answer,
-};
 use events::identity::certificate::StationCertificate;
 use events::identity::fingerprint::{Component, ComponentPolicy, Fingerprint};
 use events::identity::key::{DeviceSeed, FactoryKey, SigningKey};
@@ -28,6 +21,13 @@ use events::time::Timestamp;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{ComponentKind, Factors, Legitimacy, Suite};
+use protocol::envelope::answer::GrantBody;
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::{
+    Answer, Directive, ExporterSecret, HeartbeatStatus, ReceivedActivation, ReceivedResume, Refusal,
+    RequestDigest, ResumptionSecret, SuiteSet, Ticket, VerdictBody, after_activation, after_resume,
+    seal_activation_answer, seal_resume_answer,
+};
 use rand_core::{TryCryptoRng, TryRng};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

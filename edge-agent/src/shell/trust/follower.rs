@@ -13,10 +13,10 @@ use crate::shell::bus::Bus;
 use crate::shell::config::NatsConfig;
 use crate::shell::nats::Route;
 use crate::update::HttpError;
-use protocol::envelope::{Pins, Ticket};
-use protocol::trust_bundle::{SignedBundle, encode_request, parse_response};
 use events::vocabulary::rejection::RejectionReason;
 use futures::future::{BoxFuture, OptionFuture};
+use protocol::envelope::{Pins, Ticket};
+use protocol::trust_bundle::{SignedBundle, encode_request, parse_response};
 use rand_core::Rng as _;
 
 /// Above the machine's request IDs, and below those of update requests.

@@ -5,8 +5,8 @@ use super::Worker;
 use crate::platform::boot_clock::Instant;
 use crate::update::judge::{Target, judge};
 use crate::update::updater::UpdateEffect;
-use protocol::update::{Offer, SignedOffer};
 use events::vocabulary::shared::DirectiveId;
+use protocol::update::{Offer, SignedOffer};
 use std::time::Duration;
 
 /// After this many requests without a valid offer, the hook runs without one.

@@ -4,8 +4,8 @@
 use super::Worker;
 use crate::platform::boot_clock::Instant;
 use crate::update::updater::UpdateEffect;
-use protocol::envelope::UpdateReport;
 use events::limits::UPDATE_WORDS_BYTES_MAX;
+use protocol::envelope::UpdateReport;
 use protocol::update::{CANNOT_DOWNLOAD, DOWNLOAD_WORKS};
 use std::time::Duration;
 

@@ -2,10 +2,10 @@
 
 use crate::support::sim::Sim;
 use edge_agent::machine::{AgentEvent, SessionOrigin, Standing, TransmitKind};
-use protocol::envelope::SuiteSet;
 use events::license::ActivationCode;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Legitimacy, Suite};
+use protocol::envelope::SuiteSet;
 
 #[test]
 fn a_provisioned_terminal_asks_for_a_code_activates_and_sends_heartbeats() {

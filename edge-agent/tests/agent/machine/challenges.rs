@@ -2,7 +2,6 @@
 
 use crate::support::sim::{Fate, Sim};
 use edge_agent::machine::{AgentEvent, HardwareSource, SessionOrigin, Standing, StateSummary, TransmitKind};
-use protocol::envelope::Directive;
 use events::ids::Generation;
 use events::time::Timestamp;
 use events::vocabulary::challenge::abilities::{
@@ -10,6 +9,7 @@ use events::vocabulary::challenge::abilities::{
 };
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::{ComponentKind, DirectiveId, Factor, Factors, Legitimacy, OperationKind};
+use protocol::envelope::Directive;
 
 const SIGNED: [Factor; 2] = [Factor::Otp, Factor::Signature];
 

@@ -1,8 +1,8 @@
 //! Tests full clones, which copy OTP, hardware and state. Two holders of one secret cannot both follow the key ratchet.
 
 use crate::support::sim::Sim;
-use protocol::envelope::Refusal;
 use events::vocabulary::rejection::RejectionReason;
+use protocol::envelope::Refusal;
 
 /// A terminal that is sending heartbeats, and its clone, which boots `after` milliseconds later.
 fn with_copy(seed: u64, after: u64) -> (Sim, usize, usize) {

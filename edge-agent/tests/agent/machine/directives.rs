@@ -7,11 +7,11 @@ use edge_agent::machine::{
 };
 use events::case_notice::CaseNotice;
 use events::case_number::CaseNumber;
-use protocol::envelope::Directive;
 use events::ids::Generation;
 use events::time::Timestamp;
-use protocol::update::{UpdateFailure, with_failure};
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
+use protocol::envelope::Directive;
+use protocol::update::{UpdateFailure, with_failure};
 use std::collections::BTreeSet;
 
 fn directive(index: u64, kind: OperationKind) -> Directive {

@@ -5,8 +5,6 @@ use crate::support::sim::{Fate, Sim};
 use crate::support::terminal::Cut;
 use edge_agent::license::TerminalState;
 use edge_agent::machine::{AgentEvent, HardwareSource, PendingCode, StateSummary, TransmitKind, TrustedKeys};
-use protocol::envelope::signed_request::encode_key_refusal;
-use protocol::envelope::{Directive, Pins};
 use events::ids::Generation;
 use events::license::{LicenseRefusal, token};
 use events::time::Timestamp;
@@ -14,6 +12,8 @@ use events::vocabulary::challenge::extensions::READS_TRUST_BUNDLES;
 use events::vocabulary::hardware_key::KeyFailure;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{ComponentKind, DirectiveId, OperationKind};
+use protocol::envelope::signed_request::encode_key_refusal;
+use protocol::envelope::{Directive, Pins};
 use std::sync::Arc;
 
 const HOUR: u64 = 3_600_000;

@@ -151,8 +151,8 @@ fn a_resume_without_a_token_keeps_the_current_token_and_requests_no_other() {
 
 #[test]
 fn a_suspension_drops_the_token_at_once_and_the_token_is_requested_again_when_it_ends() {
-    use protocol::envelope::Directive;
     use events::vocabulary::shared::{DirectiveId, OperationKind};
+    use protocol::envelope::Directive;
     let mut sim = Sim::new(8);
     let terminal = sim.add_beating_terminal();
     let device = sim.terminals[terminal].device;

@@ -2,10 +2,10 @@
 
 use crate::support::sim::{Captured, Fate, Manners, Sim};
 use edge_agent::machine::{AgentEvent, TransmitKind};
-use protocol::envelope::{Header, MessageKind, Refusal};
 use events::ids::Sequence;
 use events::vocabulary::rejection::RejectionReason;
 use proptest::prelude::*;
+use protocol::envelope::{Header, MessageKind, Refusal};
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]

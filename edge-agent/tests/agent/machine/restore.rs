@@ -3,9 +3,9 @@
 
 use crate::support::sim::{Fate, Sim};
 use edge_agent::machine::{AgentEvent, Settings, StateSummary, TransmitKind};
-use protocol::envelope::RestoreNotice;
 use events::ids::{ClusterId, Generation};
 use events::vocabulary::rejection::RejectionReason;
+use protocol::envelope::RestoreNotice;
 
 const MINUTE: u64 = 60_000;
 

@@ -4,8 +4,8 @@ use crate::support::rng::SeededRng;
 use crate::support::sim::{Fate, Manners, Sim};
 use crate::support::terminal::Cut;
 use edge_agent::machine::{AgentEvent, StateSummary, TransmitKind};
-use protocol::envelope::heartbeat::HEARTBEAT_BYTES;
 use events::vocabulary::heartbeat::{SpooledBody, condition};
+use protocol::envelope::heartbeat::HEARTBEAT_BYTES;
 use std::collections::BTreeSet;
 
 const MINUTE: u64 = 60_000;

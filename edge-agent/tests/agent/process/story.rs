@@ -2,11 +2,11 @@
 
 use super::agent::Terminal;
 use super::bus::Bus;
-use protocol::envelope::Directive;
 use events::ids::Generation;
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
+use protocol::envelope::Directive;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_terminal_boots_activates_sends_heartbeats_survives_kills_and_shows_its_status() {

@@ -7,10 +7,6 @@ mod trust;
 
 use edge_agent::machine::TransmitKind;
 use events::case_notice::CaseNotice;
-use protocol::envelope::answer::GrantBody;
-use protocol::envelope::resume::ResumeHead;
-use protocol::envelope::session::EpochBinding;
-use protocol::envelope::*;
 use events::identity::key::{DeviceSeed, PreSharedKey, PublicKey, SigningKey};
 use events::ids::{ClusterId, CodeDigest, DeviceId, Epoch, Generation, LogIndex, Sequence};
 use events::keyring::Keyring;
@@ -20,6 +16,10 @@ use events::time::Timestamp;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Factors, Legitimacy, Suite};
+use protocol::envelope::answer::GrantBody;
+use protocol::envelope::resume::ResumeHead;
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::*;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::rng::SeededRng;

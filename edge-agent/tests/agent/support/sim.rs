@@ -6,10 +6,10 @@ use super::factory::{Factory, Unit};
 use super::rng::SeededRng;
 use super::terminal::Terminal;
 use edge_agent::machine::{Command, Now, RequestId, Settings, Transmit, TransmitKind};
-use protocol::envelope::Refusal;
 use events::license::ActivationCode;
 use events::time::Timestamp;
 use events::vocabulary::rejection::RejectionReason;
+use protocol::envelope::Refusal;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

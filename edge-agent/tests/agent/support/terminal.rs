@@ -5,10 +5,10 @@ use super::rng::SeededRng;
 use edge_agent::machine::{
     AgentEvent, BootCheck, Command, Machine, Now, Settings, StateSummary, Transmit, TransmitKind, TrustedKeys,
 };
-use protocol::envelope::{Header, MessageKind};
 use events::ids::DeviceId;
 use events::keyring::ClusterPublic;
 use events::license::ActivationCode;
+use protocol::envelope::{Header, MessageKind};
 use std::sync::Arc;
 
 /// Where the power fails.

@@ -10,12 +10,12 @@ use edge_agent::platform::trusted_clock::TrustedClock;
 use edge_agent::update::{
     Step, UpdateConfig, UpdateEffect, UpdateEvent, UpdateIdentity, UpdateState, Updater, folder, read,
 };
-use protocol::envelope::HeartbeatStatus;
 use events::identity::key::SigningKey;
 use events::ids::{DeviceId, Epoch, Generation, LotId, RecordDigest, RolloutId, Sequence};
 use events::time::Timestamp;
-use protocol::update::{Offer, UpdateAnswer, UpdateFailure, UpdateRefusal, UpdateScope};
 use events::vocabulary::shared::DirectiveId;
+use protocol::envelope::HeartbeatStatus;
+use protocol::update::{Offer, UpdateAnswer, UpdateFailure, UpdateRefusal, UpdateScope};
 use sha2::{Digest, Sha384};
 use std::fs;
 use std::net::TcpListener;

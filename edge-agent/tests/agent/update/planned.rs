@@ -2,10 +2,10 @@
 
 use super::*;
 use edge_agent::platform::Millis;
-use protocol::envelope::UpdateReport;
 use events::ids::Generation;
-use protocol::update::{REPORT_ACKNOWLEDGEMENT, TerminalPlan};
 use events::vocabulary::rollout::UpdateWindow;
+use protocol::envelope::UpdateReport;
+use protocol::update::{REPORT_ACKNOWLEDGEMENT, TerminalPlan};
 
 impl Bench {
     /// Delivers the cluster's reply for a terminal that supports plans.

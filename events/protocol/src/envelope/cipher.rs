@@ -1,10 +1,10 @@
 //! The two AEAD ciphers. Messages are encrypted and decrypted in place.
 
 use super::EnvelopeError;
-use events::vocabulary::shared::Suite;
 use aes_gcm::Aes256Gcm;
 use aes_gcm::aead::{AeadInOut, KeyInit, Tag};
 use chacha20poly1305::ChaCha20Poly1305;
+use events::vocabulary::shared::Suite;
 
 pub(super) const TAG_BYTES: usize = 16;
 

@@ -273,8 +273,8 @@ fn parse_body(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use events::case_number::CaseNumber;
     use crate::envelope::ResumptionSecret;
+    use events::case_number::CaseNumber;
     use events::ids::{DeviceId, Epoch};
     use events::vocabulary::shared::Suite;
     use proptest::prelude::*;

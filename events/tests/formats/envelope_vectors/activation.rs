@@ -4,15 +4,15 @@ use super::by_hand::{self, Hpke, hkdf};
 use super::session::{EpochVector, answer_vector};
 use super::world::{self, Constant, GENERATION};
 use super::{grant, hex};
+use events::ids::{Epoch, Generation};
+use events::vocabulary::challenge::extensions::READS_RESTORE_NOTICES;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::Suite;
 use protocol::envelope::ticket::encode_hello;
 use protocol::envelope::{
     ActivationBody, Answer, PreparedActivation, RestoreNotice, SuiteSet, Ticket, after_activation,
     seal_activation, seal_activation_answer,
 };
-use events::ids::{Epoch, Generation};
-use events::vocabulary::challenge::extensions::READS_RESTORE_NOTICES;
-use events::vocabulary::rejection::RejectionReason;
-use events::vocabulary::shared::Suite;
 use serde_json::{Value, json};
 
 /// An activation and what it was made from.

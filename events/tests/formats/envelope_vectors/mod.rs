@@ -13,13 +13,13 @@ mod unsealed;
 mod world;
 
 use data_encoding::HEXLOWER;
+use events::ids::Epoch;
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::Legitimacy;
 use protocol::envelope::{
     Answer, GrantBody, ReceivedActivation, ReceivedResume, RequestDigest, open_activation_answer,
     open_resume_answer,
 };
-use events::ids::Epoch;
-use events::vocabulary::rejection::RejectionReason;
-use events::vocabulary::shared::Legitimacy;
 use serde_json::{Value, json};
 use session::EpochVector;
 use std::path::Path;

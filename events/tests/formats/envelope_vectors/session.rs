@@ -4,6 +4,12 @@ use super::activation::{self, Sealed};
 use super::by_hand::{self, hkdf, sha384};
 use super::world::{self, GENERATION, at};
 use super::{grant, hex};
+use events::ids::{Epoch, LogIndex, Sequence};
+use events::time::Timestamp;
+use events::vocabulary::challenge::abilities::SPREADS_LOGINS;
+use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
+use events::vocabulary::rejection::RejectionReason;
+use events::vocabulary::shared::{DirectiveId, Factors, Legitimacy, OperationKind, Suite};
 use protocol::envelope::heartbeat::HeartbeatHead;
 use protocol::envelope::resume::{ResumeBody, ResumeHead};
 use protocol::envelope::session::EpochBinding;
@@ -11,12 +17,6 @@ use protocol::envelope::{
     Answer, Directive, GrantBody, HeartbeatStatus, RequestDigest, ResumptionSecret, SuiteSet, VerdictBody,
     after_resume, content_digest, seal_resume, seal_resume_answer,
 };
-use events::ids::{Epoch, LogIndex, Sequence};
-use events::time::Timestamp;
-use events::vocabulary::challenge::abilities::SPREADS_LOGINS;
-use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody, condition};
-use events::vocabulary::rejection::RejectionReason;
-use events::vocabulary::shared::{DirectiveId, Factors, Legitimacy, OperationKind, Suite};
 use serde_json::{Value, json};
 
 /// A granted epoch.

@@ -4,11 +4,11 @@
 use super::by_hand::{self, hkdf};
 use super::hex;
 use super::world::{self, Constant};
-use protocol::envelope::{Refusal, TamperReport};
 use events::ids::Epoch;
 use events::keyring::Purpose;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use events::vocabulary::shared::Suite;
+use protocol::envelope::{Refusal, TamperReport};
 use serde_json::{Value, json};
 
 pub fn refusals() -> Value {

@@ -1,6 +1,5 @@
 //! The constant inputs of the vectors. Every secret is different, so that a mix-up changes the output.
 
-use protocol::envelope::Ticket;
 use events::identity::key::{DeviceSeed, SigningKey};
 use events::identity::lot::{LotSecret, TamperKey};
 use events::ids::{BootId, ClusterId, DeviceId, Generation, LotId, RecordDigest};
@@ -9,6 +8,7 @@ use events::license::ActivationCode;
 use events::time::Timestamp;
 use events::vocabulary::provisioning::ComponentDigest;
 use events::vocabulary::shared::ComponentKind;
+use protocol::envelope::Ticket;
 use rand_core::{TryCryptoRng, TryRng};
 use std::convert::Infallible;
 

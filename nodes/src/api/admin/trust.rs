@@ -9,7 +9,6 @@ use crate::api::writes::write::{author_and_reason, commit};
 use axum::Json;
 use events::ids::Slot;
 use events::keyring::Keyring;
-use protocol::trust_bundle::{BundleError, SignedBundle, TrustBundle};
 use events::vocabulary::TrustBundlePublished;
 use nodes_api::{
     Base64, Done, OutdatedQuery, OutdatedTerminal, OutdatedTerminals, PublishBundle, PublishedBundle,
@@ -17,6 +16,7 @@ use nodes_api::{
 };
 use projector::view::TerminalTrust;
 use projector::{DeviceView, FrozenState, KeyRotation, Projector, RegionTerminals, features};
+use protocol::trust_bundle::{BundleError, SignedBundle, TrustBundle};
 use std::collections::BTreeMap;
 
 const PAGE_MAX: usize = 1_000;

@@ -21,9 +21,9 @@ use nodes_api::{
     AutomationView, ClockView, DigestAt, DistanceView, LoadedKey, MemberView, MembershipStatus, NatsView,
     RecentHeartbeats, RegionTerminalsView, Role, Status,
 };
-use platform::key_fingerprints::fingerprints;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
+use platform::key_fingerprints::fingerprints;
 use projector::view::RestoreProgress;
 use projector::{Projector, RegionTerminals};
 use std::collections::BTreeMap;

@@ -13,7 +13,6 @@ use data_encoding::HEXLOWER;
 use events::identity::key::PublicKey;
 use events::ids::{DeviceId, RolloutId};
 use events::limits::{UPDATE_CHOSEN_MAX, UPDATE_PHASES_MAX, UPDATE_WINDOWS_MAX};
-use protocol::update::{Offer, SignedOffer};
 use events::vocabulary::rollout::{FirstPhase, RolloutPlan};
 use events::vocabulary::{
     Event, StagedUpdatePlanned, UpdateAborted, UpdateCreated, UpdatePaused, UpdatePlanned, UpdateResumed,
@@ -22,6 +21,7 @@ use events::vocabulary::{
 use nodes_api::{Base64, CreateUpdate, PlanUpdate, RefusalCode, SwitchUpdate, UpdateDone, UpdateList};
 use projector::view::RolloutView;
 use projector::{Decline, Projector, names};
+use protocol::update::{Offer, SignedOffer};
 
 /// The maximum number of rollouts per response.
 const LIST_MAX: usize = 100;

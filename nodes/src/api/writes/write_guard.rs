@@ -13,7 +13,6 @@ use crate::api::http::freshness;
 use crate::api::http::refusal::Refused;
 use events::ids::LogIndex;
 use events::time::Timestamp;
-use protocol::update::SignedOffer;
 use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::description::{GuardClass, Guarded};
 use events::vocabulary::{Event, WriteGuarded};
@@ -22,6 +21,7 @@ use nodes_api::{Refusal, RefusalCode};
 use projector::bulk_change::FEW;
 use projector::view::{Impact, is_harmful_undo};
 use projector::{Decline, Outcome, features};
+use protocol::update::SignedOffer;
 use std::collections::BTreeSet;
 
 /// Returns the guard event that must precede `events`, if any. `events` excludes the idempotency key.

@@ -14,8 +14,6 @@ use crate::ingress::in_progress::{FirstRequest, JoinResult};
 use crate::ingress::inbound_message::InboundMessage;
 use crate::ingress::parking::WaitCondition;
 use crate::ingress::{AdmissionOutput, WaitState};
-use protocol::envelope::ReceivedActivation;
-use protocol::envelope::activation::key_set_of;
 use events::identity::key::PreSharedKey;
 use events::ids::{DeviceId, Generation, LogIndex, Slot};
 use events::keyring::KeyNumbers;
@@ -24,6 +22,8 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Wrapped;
 use projector::Projector;
 use projector::outcome::Grant;
+use protocol::envelope::ReceivedActivation;
+use protocol::envelope::activation::key_set_of;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 

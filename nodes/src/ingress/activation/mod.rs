@@ -29,11 +29,6 @@ use super::pool::Work;
 use super::settle::{EventWaiter, Moment};
 use crate::bus::Outgoing;
 use bytes::Bytes;
-use protocol::envelope::activation::key_set_of;
-use protocol::envelope::session::EpochBinding;
-use protocol::envelope::{
-    ActivationBody, Answer, VerifiedActivation, after_activation, seal_activation_answer,
-};
 use events::identity::key::PublicKey;
 use events::ids::{CodeDigest, Epoch, LogIndex, Slot};
 use events::keyring::Purpose;
@@ -43,6 +38,11 @@ use events::vocabulary::{AbilitiesSeen, DeviceActivated, Event};
 use gates::Gates;
 use projector::outcome::{Grant, Outcome};
 use projector::{Projector, features};
+use protocol::envelope::activation::key_set_of;
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::{
+    ActivationBody, Answer, VerifiedActivation, after_activation, seal_activation_answer,
+};
 use std::sync::Arc;
 
 /// The maximum number of proposals for one message, if other requests take the epoch first.

@@ -5,8 +5,6 @@ use super::gates::CheckedActivation;
 use super::limits::{self, Allowance};
 use crate::bus::Outgoing;
 use crate::ingress::context::{IngressContext, SUITES_ALLOWED};
-use protocol::envelope::activation::key_set_of;
-use protocol::envelope::{EnvelopeError, ReceivedActivation, VerifiedActivation};
 use events::identity::fingerprint::{Comparison, ComponentPolicy, compare};
 use events::identity::key::PublicKey;
 use events::ids::Slot;
@@ -15,6 +13,8 @@ use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use events::vocabulary::shared::ComponentKind;
 use events::vocabulary::{ActivationLost, Event, TamperReported};
 use projector::Projector;
+use protocol::envelope::activation::key_set_of;
+use protocol::envelope::{EnvelopeError, ReceivedActivation, VerifiedActivation};
 use std::sync::Arc;
 
 /// Decrypts and validates an activation, and then proposes or rejects it.

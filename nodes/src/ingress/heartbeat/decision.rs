@@ -5,11 +5,11 @@ use crate::ingress::WaitState;
 use crate::ingress::buckets::Rate;
 use crate::ingress::queue::Priority;
 use crate::ingress::verified_heartbeat::VerifiedHeartbeat;
-use protocol::envelope::{HeartbeatStatus, VerdictBody};
 use events::ids::Epoch;
 use events::vocabulary::heartbeat::HeartbeatBody;
 use events::vocabulary::shared::DirectiveId;
 use projector::{DeviceView, Judgement, Projector};
+use protocol::envelope::{HeartbeatStatus, VerdictBody};
 use std::time::Duration;
 
 /// A device may send heartbeats twice as often as it was told, and catch up this many at once.

@@ -13,9 +13,6 @@ use crate::ingress::settle::{EventWaiter, Moment};
 use crate::ingress::trace::Trace;
 use crate::telemetry::is_exporting;
 use bytes::Bytes;
-use protocol::envelope::resume::{ResumeBody, VerifiedResume};
-use protocol::envelope::session::EpochBinding;
-use protocol::envelope::{Answer, after_resume, seal_resume_answer};
 use events::identity::key::PublicKey;
 use events::ids::{Epoch, LogIndex};
 use events::keyring::Purpose;
@@ -24,6 +21,9 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{AbilitiesSeen, Event, SessionResumed};
 use projector::features;
 use projector::outcome::{Grant, Outcome};
+use protocol::envelope::resume::{ResumeBody, VerifiedResume};
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::{Answer, after_resume, seal_resume_answer};
 use std::sync::Arc;
 
 impl ResumeWaiter {

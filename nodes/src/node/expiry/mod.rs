@@ -23,11 +23,11 @@ use crate::telemetry::measures::Measures;
 use events::span::in_words;
 use events::vocabulary::retention::RESTORE_HOLD;
 use nodes_api::health_issues::{EXPIRY_BLOCKED, EXPIRY_SCHEDULED};
-use platform::ticks;
 use nodes_storage::backfill::BackfillLocation;
 use nodes_storage::config::StorageConfig;
 use nodes_storage::horizon::HorizonStore;
 use nodes_storage::log::{DurableLog, LogOptions};
+use platform::ticks;
 use std::sync::Arc;
 use std::time::Duration;
 

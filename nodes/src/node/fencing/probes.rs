@@ -3,9 +3,9 @@
 use crate::bus::{Bus, BusHealth, HISTORY_SUBJECT, Message, Outgoing, Subject};
 use crate::fence::{Fence, Probe};
 use events::keyring::{NumberedKey, TicketKey};
+use parking_lot::Mutex;
 use platform::shared_keyring::SharedKeyring;
 use platform::ticks;
-use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,9 +4,9 @@ use crate::leader::serving::logged_keys;
 use crate::shared_projector::SharedProjector;
 use events::keyring::rotation::KeyList;
 use events::keyring::{CalloutSecret, Keyring};
-use platform::key_fingerprints::fingerprints;
 use nodes_storage::config::StorageConfig;
 use nodes_storage::key_usage::node_file_needing;
+use platform::key_fingerprints::fingerprints;
 
 /// The error says what is wrong with `new`.
 pub(super) fn check(

@@ -2,8 +2,8 @@
 
 use super::identity::{AcceptedLoss, ArchiveIdentity};
 use crate::disk::{Disk, DiskFile, DiskLock};
-use platform::entropy::Entropy;
 use parking_lot::Mutex;
+use platform::entropy::Entropy;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;

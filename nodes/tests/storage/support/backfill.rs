@@ -2,13 +2,13 @@
 
 use super::mem_disk::MemDisk;
 use super::{LOG_DIR, keys, options};
-use platform::entropy::OsEntropy;
 use nodes_storage::backfill::BackfillLocation;
 use nodes_storage::error::StorageError;
 use nodes_storage::gaps::GapTracker;
 use nodes_storage::log::LogOptions;
 use nodes_storage::log_reader::{History, LogReader};
 use nodes_storage::view::LogEntry;
+use platform::entropy::OsEntropy;
 use std::path::Path;
 use std::sync::Arc;
 

@@ -4,11 +4,11 @@ use super::life::{Planted, open_planted, small};
 use super::mem_disk::MemDisk;
 use super::{entry, reader, vote};
 use events::log::record::VoteRecord;
-use platform::entropy::OsEntropy;
 use nodes_storage::error::StorageError;
 use nodes_storage::log_reader::History;
 use nodes_storage::repair::{Rebuild, RepairPlan, note_damage, noted};
 use nodes_storage::view::LogEntry;
+use platform::entropy::OsEntropy;
 
 /// All committed entries of a log.
 pub fn committed(disk: &MemDisk) -> Vec<LogEntry> {

@@ -2,7 +2,7 @@
 //! if it is the next step and collapsed otherwise, and hides it from users without the permission.
 
 use super::forms::Forms;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::roles::Right;
 
 pub(super) struct Act {
@@ -15,14 +15,14 @@ pub(super) struct Act {
     pub(super) right: Right,
     /// The action takes something away from a customer, or may benefit a pirate.
     pub(super) is_risky: bool,
-    pub(super) effect: Markup,
-    pub(super) fields: Markup,
+    pub(super) effect: Html,
+    pub(super) fields: Html,
 }
 
 impl Act {
     /// Renders the action expanded, as a next step. Only the first one gets a colored button, and only if it is not
     /// risky.
-    pub(super) fn open(&self, forms: &Forms, is_first: bool) -> Markup {
+    pub(super) fn open(&self, forms: &Forms, is_first: bool) -> Html {
         html! {
             div.step id=(self.id) {
                 @if forms.may(self.right) { (self.form(is_first && !self.is_risky)) }
@@ -31,7 +31,7 @@ impl Act {
         }
     }
 
-    pub(super) fn folded(&self, forms: &Forms) -> Markup {
+    pub(super) fn folded(&self, forms: &Forms) -> Html {
         html! {
             @if forms.may(self.right) {
                 details.act id=(self.id) open[forms.fields(self.id).is_refused()] { summary { (self.name) } (self.form(!self.is_risky)) }
@@ -39,7 +39,7 @@ impl Act {
         }
     }
 
-    fn form(&self, is_coloured: bool) -> Markup {
+    fn form(&self, is_coloured: bool) -> Html {
         html! {
             form method="post" action={ "/act/" (self.action) } aria-label=(self.name) {
                 p.effect { (self.effect) }
@@ -51,7 +51,7 @@ impl Act {
 }
 
 /// The first `likely` harmless actions get buttons. The others go into a menu, with the risky ones apart.
-pub(super) fn action_bar(forms: &Forms, mut acts: Vec<Act>, likely: usize) -> Markup {
+pub(super) fn action_bar(forms: &Forms, mut acts: Vec<Act>, likely: usize) -> Html {
     acts.retain(|act| forms.may(act.right));
     let (risky, mut buttons): (Vec<_>, Vec<_>) = acts.into_iter().partition(|act| act.is_risky);
     let others = buttons.split_off(likely.min(buttons.len()));

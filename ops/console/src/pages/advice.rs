@@ -2,21 +2,21 @@
 
 use super::parts::{sentence, time};
 use events::ids::DeviceId;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::HealthIssueView;
 use projector::view::advice::Advice;
 
 /// The advice as sentences, or else the node's own: an older node sends no advice, and a newer one may send an action
 /// that this version does not know.
 #[must_use]
-pub fn advice_text(advice: &[Advice], node_sentence: &str) -> Markup {
+pub fn advice_text(advice: &[Advice], node_sentence: &str) -> Html {
     html! {
         @if Advice::is_known(advice) { @for (at, action) in advice.iter().enumerate() { @if at > 0 { " " } (action_text(action)) } }
         @else if !node_sentence.is_empty() { (sentence(node_sentence)) }
     }
 }
 
-fn action_text(advice: &Advice) -> Markup {
+fn action_text(advice: &Advice) -> Html {
     let choose =
         |device: &DeviceId| html! { a href={ "/device/" (device) "#confirm-owner" } { "confirm the owner" } };
     html! {
@@ -87,7 +87,7 @@ fn action_text(advice: &Advice) -> Markup {
 }
 
 /// The next step for a health issue. Most are resolved on a server, so the node's sentence names their commands.
-pub(super) fn health_advice(issue: &HealthIssueView) -> Markup {
+pub(super) fn health_advice(issue: &HealthIssueView) -> Html {
     let silent = html! { a href="/device?silent=true" { "silent devices" } };
     html! {
         @match issue.code.as_str() {

@@ -8,16 +8,16 @@ use super::in_common::in_words;
 use super::labels::Labels;
 use super::parts::{since, words};
 use super::rule_titles::RuleTitles;
+use events::ids::{DeviceId, FlagId};
+use events::time::Timestamp;
+use events::vocabulary::shared::{FlagKind, OperationKind};
+use futures::StreamExt as _;
+use maud::{Html, html};
 use ops_present::listing::pages;
 use ops_present::output::{counted, thousands};
 use ops_present::views::cases::{Listed, Selection, grouped_rules, read_list};
 use ops_present::views::series::DAY_MILLIS;
 use ops_present::views::shared_properties::{Distinction, distinctions};
-use events::ids::{DeviceId, FlagId};
-use events::time::Timestamp;
-use events::vocabulary::shared::{FlagKind, OperationKind};
-use futures::StreamExt as _;
-use maud::{Markup, html};
 
 use nodes_api::endpoints;
 use nodes_client::Api;
@@ -187,7 +187,7 @@ impl Attack {
     }
 
     /// What automation did and does next.
-    fn reaction(&self) -> Markup {
+    fn reaction(&self) -> Html {
         let waits = |count: usize, list: &str, one: &str, many: &str| {
             html! {
                 @if count > 0 {
@@ -240,7 +240,7 @@ pub(super) fn serious(attacks: &[Attack], now: Timestamp) -> usize {
 }
 
 /// Renders the ongoing attacks, followed by the names of the others.
-pub(super) fn list(attacks: &[Attack], stopped: &[FlagGroup], now: Timestamp) -> Markup {
+pub(super) fn list(attacks: &[Attack], stopped: &[FlagGroup], now: Timestamp) -> Html {
     let (others, present): (Vec<_>, Vec<_>) = attacks.iter().partition(|attack| attack.is_over(now));
     html! {
         @if !present.is_empty() || !stopped.is_empty() {
@@ -261,7 +261,7 @@ pub(super) fn list(attacks: &[Attack], stopped: &[FlagGroup], now: Timestamp) ->
     }
 }
 
-fn one(found: &Attack, now: Timestamp) -> Markup {
+fn one(found: &Attack, now: Timestamp) -> Html {
     let Attack { count, latest, subjects, common, .. } = found;
     let more = u64::from(*count).saturating_sub(subjects.len().min(SUBJECTS_SHOWN) as u64);
     html! {

@@ -1,12 +1,12 @@
 //! The overview's list of authorizers.
 
 use super::parts::table;
+use maud::{Html, html};
+use nodes_api::AuthorizerView;
 use ops_present::output::or_dash;
 use ops_present::views::authorizers::{
     USAGE_ONLY_NOTE, allowed, is_shadow, last_contact, refused, shadow_summary,
 };
-use maud::{Markup, html};
-use nodes_api::AuthorizerView;
 
 const COLUMNS: [&str; 7] = [
     "Authorizer",
@@ -19,7 +19,7 @@ const COLUMNS: [&str; 7] = [
 ];
 
 /// Renders nothing if there are no authorizers.
-pub(super) fn panel(authorizers: &[AuthorizerView]) -> Markup {
+pub(super) fn panel(authorizers: &[AuthorizerView]) -> Html {
     html! {
         @if !authorizers.is_empty() {
             section.panel #authorizers {
@@ -37,7 +37,7 @@ pub(super) fn panel(authorizers: &[AuthorizerView]) -> Markup {
     }
 }
 
-fn row(authorizer: &AuthorizerView) -> Markup {
+fn row(authorizer: &AuthorizerView) -> Html {
     let (mode, contact) = (or_dash(authorizer.mode.as_ref()), last_contact(authorizer));
     html! {
         tr {

@@ -7,15 +7,15 @@ use super::{Page, page};
 use crate::bulk_change_actions::ASKED;
 use crate::{Console, Shared};
 use axum::extract::{Path, State};
-use axum::response::Html;
-use ops_present::output::name_of;
+use axum::response::Html as Document;
 use events::ids::LogIndex;
 use events::time::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::roles::Right;
 use nodes_api::{BulkChangeQuery, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::warnings;
+use ops_present::output::name_of;
 use projector::view::{BulkChangeStatus, BulkChangeStep, BulkChangeView, Impact};
 
 /// The user for whom the buttons of a change are rendered.
@@ -32,12 +32,7 @@ impl<'a> Reader<'a> {
 }
 
 /// The confirmation page. `form` is the encoded original form, and the confirmation is posted to the same `path`.
-pub(crate) fn question(
-    console: &Console,
-    impact: &Impact,
-    path: &str,
-    form: &str,
-) -> Html<String> {
+pub(crate) fn question(console: &Console, impact: &Impact, path: &str, form: &str) -> Document<String> {
     let button = if impact.needs_second_person { "Request approval" } else { "Apply the change" };
     let main = html! {
         div.alone {
@@ -68,7 +63,7 @@ pub(crate) async fn show(State(console): Shared, Path(id): Path<LogIndex>) -> Pa
     Ok(page(&console, "/cases", &format!("Bulk change {id}"), &main))
 }
 
-fn screen(change: &BulkChangeView, labels: &Labels, reader: &Reader) -> Markup {
+fn screen(change: &BulkChangeView, labels: &Labels, reader: &Reader) -> Html {
     let step = |name: &str, BulkChangeStep { by, reason, at }: &BulkChangeStep| {
         html! { dt { (name) } dd { (time(*at)) " by " strong { (by) } ": " (reason) } }
     };
@@ -111,7 +106,7 @@ pub(super) async fn read(api: &Api, only_current: bool, limit: usize) -> Vec<Bul
 }
 
 /// The changes that are pending or can be undone, each with its buttons.
-pub(super) fn current(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) -> Markup {
+pub(super) fn current(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) -> Html {
     html! {
         @if !changes.is_empty() {
             ul.troubles aria-label="Bulk changes" {
@@ -127,7 +122,7 @@ pub(super) fn current(changes: &[BulkChangeView], reader: &Reader, now: Timestam
     }
 }
 
-pub(super) fn list(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) -> Markup {
+pub(super) fn list(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) -> Html {
     let row = |change: &BulkChangeView| {
         html! {
             tr {
@@ -137,7 +132,7 @@ pub(super) fn list(changes: &[BulkChangeView], reader: &Reader, now: Timestamp) 
                 td.free.minor { (change.asked.by) ": " (change.asked.reason) }
                 td {
                     @let undo = buttons(change, reader);
-                    @if change.can_be_undone && !undo.0.is_empty() { details { summary { "Undo" } (undo) } }
+                    @if change.can_be_undone && !undo.clone().into_string().is_empty() { details { summary { "Undo" } (undo) } }
                 }
             }
         }
@@ -161,7 +156,7 @@ pub(super) fn says(change: &BulkChangeView) -> String {
     }
 }
 
-fn buttons(change: &BulkChangeView, reader: &Reader) -> Markup {
+fn buttons(change: &BulkChangeView, reader: &Reader) -> Html {
     let waits = change.waits_until.is_some();
     let has_right = Right::named(&change.right).is_some_and(|right| reader.forms.may(right));
     // Nodes of earlier versions do not list the actions.
@@ -185,15 +180,15 @@ fn buttons(change: &BulkChangeView, reader: &Reader) -> Markup {
     }
 }
 
-fn warning_list(impact: &Impact) -> Markup {
+fn warning_list(impact: &Impact) -> Html {
     html! { @for warning in warnings(impact) { p { (sentence(&warning)) } } }
 }
 
-fn link(change: &BulkChangeView, text: &str) -> Markup {
+fn link(change: &BulkChangeView, text: &str) -> Html {
     html! { a href={ "/large-change/" (change.id) } { (text) } }
 }
 
-fn standing(change: &BulkChangeView) -> Markup {
+fn standing(change: &BulkChangeView) -> Html {
     match change.standing {
         BulkChangeStatus::Waiting => html! { span.state.suspect { "awaiting approval" } },
         BulkChangeStatus::Done if change.can_be_undone => html! { span.state.restricted { "in effect" } },

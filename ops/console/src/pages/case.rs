@@ -14,7 +14,7 @@ use crate::Shared;
 use axum::extract::{Path, State};
 use events::case_number::CaseNumber;
 use events::vocabulary::shared::{FlagKind, OperationKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{CaseDetail, endpoints};
 use projector::view::FlagSubject;
 use projector::{AskView, CaseStatus, CaseView, EscalationView};
@@ -90,7 +90,7 @@ fn duration_of<'a>(case: &CaseView, ask: &AskView, escalations: &'a [EscalationV
 }
 
 /// What is in force, what is requested, and what was decided.
-fn consequences(case: &CaseView, escalations: &[EscalationView]) -> Markup {
+fn consequences(case: &CaseView, escalations: &[EscalationView]) -> Html {
     html! {
         @if case.standing == CaseStatus::Ended { p { "The case ended at " (time(case.ended_at)) "." } }
         @else if !case.effect.is_empty() { p { (sentence(&case.effect)) " " (ends(case.until)) } }
@@ -110,7 +110,7 @@ fn consequences(case: &CaseView, escalations: &[EscalationView]) -> Markup {
 }
 
 /// The form that decides an open case, and a link to the other actions on its subject.
-fn decision(forms: &Forms, case: &CaseView) -> Markup {
+fn decision(forms: &Forms, case: &CaseView) -> Html {
     if case.standing == CaseStatus::Ended {
         return html! {};
     }

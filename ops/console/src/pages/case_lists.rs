@@ -8,7 +8,7 @@ use super::parts::table;
 use super::rule_titles::RuleTitles;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::endpoints;
 use nodes_api::roles::Right;
 
@@ -24,7 +24,7 @@ pub(super) struct Lists<'a> {
 
 impl Lists<'_> {
     /// `rows` is the whole list. A user without the permission gets no checkboxes and no buttons.
-    pub(super) fn form(&self, list: List, rows: &[&Row<'_>]) -> Markup {
+    pub(super) fn form(&self, list: List, rows: &[&Row<'_>]) -> Html {
         let Lists { forms, filter, .. } = self;
         let shown = filter.page_of(rows);
         let may = forms.may(right_for(list));
@@ -78,7 +78,7 @@ impl Lists<'_> {
     }
 
     /// A checkbox that selects the whole list up to its newest item, so that later items are not decided unseen.
-    fn every(&self, list: List, rows: &[&Row<'_>], is_checked: bool) -> Markup {
+    fn every(&self, list: List, rows: &[&Row<'_>], is_checked: bool) -> Html {
         html! {
             (hidden("newest", rows.iter().map(|row| row.index).max().unwrap_or_default()))
             (hidden("count", rows.len()))
@@ -100,7 +100,7 @@ pub(super) fn right_for(list: List) -> Right {
 }
 
 /// What the buttons do.
-pub(super) fn explanation(list: List, has_copies: bool) -> Markup {
+pub(super) fn explanation(list: List, has_copies: bool) -> Html {
     html! {
         @match list {
             List::Approvals => {
@@ -114,7 +114,7 @@ pub(super) fn explanation(list: List, has_copies: bool) -> Markup {
     }
 }
 
-pub(super) fn buttons(list: List, has_copies: bool) -> Markup {
+pub(super) fn buttons(list: List, has_copies: bool) -> Html {
     html! {
         (no_default_button())
         @match list {
@@ -142,9 +142,9 @@ pub(super) fn buttons(list: List, has_copies: bool) -> Markup {
 mod tests {
     use super::super::case_rows::rows_of;
     use super::*;
-    use ops_present::views::cases::PendingDecisions;
     use events::ids::{DeviceId, FlagId};
     use events::vocabulary::shared::OperationKind;
+    use ops_present::views::cases::PendingDecisions;
     use projector::HeldStep;
     use projector::view::FlagSubject;
 

@@ -3,14 +3,14 @@
 use super::cases::subject;
 use super::labels::Labels;
 use super::parts::{since, time, words};
-use ops_present::output::thousands;
-use ops_present::views::cases::PendingDecisions;
 use events::case_number::CaseNumber;
 use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_client::Api;
+use ops_present::output::thousands;
+use ops_present::views::cases::PendingDecisions;
 use projector::view::{FlagSubject, FlagView};
 use projector::{CaseStatus, CaseView, HeldStep};
 
@@ -60,7 +60,7 @@ pub(super) struct Row<'a> {
     /// The log index at which it began; zero for a held step.
     pub(super) index: LogIndex,
     label: Option<&'a str>,
-    status: Markup,
+    status: Html,
     detected_at: Timestamp,
     /// Zero means never, and `None` that nothing is in force.
     expires_at: Option<Timestamp>,
@@ -139,7 +139,7 @@ impl<'a> Row<'a> {
         }
     }
 
-    pub(super) fn cells(&self, labels: &Labels, now: Timestamp) -> Markup {
+    pub(super) fn cells(&self, labels: &Labels, now: Timestamp) -> Html {
         html! {
             td {
                 @match self.case {
@@ -155,12 +155,12 @@ impl<'a> Row<'a> {
     }
 }
 
-pub(super) fn case_link(case: CaseNumber) -> Markup {
+pub(super) fn case_link(case: CaseNumber) -> Html {
     html! { a.casenumber href={ "/case/" (case) } { (case) } }
 }
 
 /// What a case does to its subject, as a colored word.
-pub(super) fn status_of(case: &CaseView) -> Markup {
+pub(super) fn status_of(case: &CaseView) -> Html {
     // There is nothing to restore if the owner lost nothing.
     let spares_owner = case.way_back.is_empty();
     let in_force = match case.step {

@@ -12,12 +12,14 @@ use super::{Page, in_common, page};
 use crate::{Console, Shared};
 use anyhow::Result;
 use axum::extract::{Query, State};
-use ops_present::output::thousands;
-use ops_present::views::cases::{PAGE, Selection, decided, flag_groups, group_contents, grouped_rules, waiting};
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{FlagGroupQuery, endpoints};
+use ops_present::output::thousands;
+use ops_present::views::cases::{
+    PAGE, Selection, decided, flag_groups, group_contents, grouped_rules, waiting,
+};
 use projector::view::{FlagGroup, FlagSubject};
 use projector::{CaseStatus, CaseView};
 use serde::Deserialize;
@@ -104,7 +106,7 @@ pub(crate) async fn show(State(console): Shared, Query(filter): Query<Filter>) -
 }
 
 /// The tabs of this page; `present` is the path of the active one.
-pub(super) fn tabs(present: &str, rule: Option<&str>) -> Markup {
+pub(super) fn tabs(present: &str, rule: Option<&str>) -> Html {
     let rule = ("rule", rule.unwrap_or_default());
     let tabs = [
         ("/cases", "Open", cases_address(&[rule])),
@@ -127,7 +129,7 @@ struct RuleRows<'a> {
 }
 
 /// The totals, and the most urgent rows of each rule.
-async fn by_rule(console: &Console, titles: &RuleTitles, now: Timestamp) -> Result<Markup> {
+async fn by_rule(console: &Console, titles: &RuleTitles, now: Timestamp) -> Result<Html> {
     let api = &console.api;
     let groups = flag_groups(api, false).await?;
     let except_groups = grouped_rules(&groups);
@@ -191,7 +193,7 @@ fn rule_heading(
     shown: usize,
     titles: &RuleTitles,
     is_partial: bool,
-) -> Markup {
+) -> Html {
     let count = total(of_rule.rows.len(), is_partial);
     html! {
         tr { th scope="rowgroup" colspan=(COLUMNS.len()) { div {
@@ -212,7 +214,7 @@ fn rule_heading(
 }
 
 /// The lists of one rule, or one list of all rules.
-async fn lists(console: &Console, filter: &Filter, titles: &RuleTitles, now: Timestamp) -> Result<Markup> {
+async fn lists(console: &Console, filter: &Filter, titles: &RuleTitles, now: Timestamp) -> Result<Html> {
     let api = &console.api;
     let pending = waiting(api, Selection { rule: &filter.rule, except_groups: "" }).await?;
     let rows = rows_of(&pending);
@@ -240,7 +242,7 @@ async fn lists(console: &Console, filter: &Filter, titles: &RuleTitles, now: Tim
 }
 
 /// The position in a list, and links to the pages before and after. Renders nothing for a list of one page.
-pub(super) fn pager(filter: &Filter, list: &str, rows: usize) -> Markup {
+pub(super) fn pager(filter: &Filter, list: &str, rows: usize) -> Html {
     let first = filter.first_row(rows);
     let last = rows.min(first + SHOWN);
     let to = |row: usize| {
@@ -264,11 +266,11 @@ pub(super) fn pager(filter: &Filter, list: &str, rows: usize) -> Markup {
 }
 
 /// Shows when a restriction expires.
-pub(super) fn ends(until: Timestamp) -> Markup {
+pub(super) fn ends(until: Timestamp) -> Html {
     html! { @if until > Timestamp::ZERO { "This expires at " strong { (time(until)) } "." } @else { strong { "This does not expire." } } }
 }
 
-pub(super) fn subject(subject: &FlagSubject, label: Option<&str>) -> Markup {
+pub(super) fn subject(subject: &FlagSubject, label: Option<&str>) -> Html {
     html! {
         @match (subject.device(), subject) {
             (Some(device), subject) => {
@@ -286,7 +288,7 @@ pub(super) fn subject(subject: &FlagSubject, label: Option<&str>) -> Markup {
 }
 
 /// A name after the word for what it names, such as `Order 1001`. A name that begins with this word does not repeat it.
-pub(super) fn with_noun(noun: &str, name: &str) -> Markup {
+pub(super) fn with_noun(noun: &str, name: &str) -> Html {
     let first_word = name.split(|char: char| !char.is_alphanumeric()).next().unwrap_or_default();
     html! {
         @if !first_word.eq_ignore_ascii_case(noun) { (noun) " " bdi { (name) } }
@@ -296,7 +298,7 @@ pub(super) fn with_noun(noun: &str, name: &str) -> Markup {
 }
 
 /// The decided and ended cases, the latest first.
-async fn history(console: &Console, filter: &Filter, titles: &RuleTitles, now: Timestamp) -> Result<Markup> {
+async fn history(console: &Console, filter: &Filter, titles: &RuleTitles, now: Timestamp) -> Result<Html> {
     let cases = decided(&console.api, &filter.rule).await?;
     let row = |case: &CaseView| {
         html! {
@@ -329,7 +331,7 @@ async fn history(console: &Console, filter: &Filter, titles: &RuleTitles, now: T
     })
 }
 
-pub(super) fn verdict(case: &CaseView, decision: Decision) -> Markup {
+pub(super) fn verdict(case: &CaseView, decision: Decision) -> Html {
     html! {
         @match decision {
             Decision::Upheld => span.state.restricted { "confirmed" },

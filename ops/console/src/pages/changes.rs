@@ -7,13 +7,13 @@ use crate::time_zone::zone;
 use crate::{Console, Shared};
 use anyhow::{Context as _, Result};
 use axum::extract::{Query, State};
+use events::ids::DeviceId;
+use events::text::trim;
+use maud::{Html, html};
+use nodes_api::{AuditPage, AuditQuery, Cursor, endpoints};
 use ops_present::output::thousands;
 use ops_present::times;
 use ops_present::views::search::{only_device, search};
-use events::ids::DeviceId;
-use events::text::trim;
-use maud::{Markup, html};
-use nodes_api::{AuditPage, AuditQuery, Cursor, endpoints};
 use projector::view::AuditEntry;
 use serde::Deserialize;
 
@@ -80,7 +80,7 @@ async fn read(console: &Console, filter: &Filter) -> Result<AuditPage> {
     console.api.get(endpoints::LIST_AUDIT.with(&query)).await
 }
 
-fn list(found: &AuditPage, filter: &Filter, labels: &Labels) -> Markup {
+fn list(found: &AuditPage, filter: &Filter, labels: &Labels) -> Html {
     let Filter { name, day, device, .. } = filter;
     let more = found.next.as_ref().map(|Cursor(after)| {
         address(
@@ -102,7 +102,7 @@ fn list(found: &AuditPage, filter: &Filter, labels: &Labels) -> Markup {
     }
 }
 
-fn row(change: &AuditEntry, labels: &Labels) -> Markup {
+fn row(change: &AuditEntry, labels: &Labels) -> Html {
     let others = change.device_count.saturating_sub(change.devices.len());
     html! {
         tr {
@@ -121,7 +121,7 @@ fn row(change: &AuditEntry, labels: &Labels) -> Markup {
     }
 }
 
-pub(super) fn tabs(present: &str) -> Markup {
+pub(super) fn tabs(present: &str) -> Html {
     html! {
         nav.tabs aria-label="Audit log" {
             @for (path, name) in [("/changes", "Changes"), ("/logins", "Logins")] {

@@ -2,11 +2,10 @@
 
 use super::parts::short_number;
 use crate::time_zone::zone;
+use events::time::Timestamp;
+use maud::{Html, html};
 use ops_present::output::{joined, thousands};
 use ops_present::views::series::{DAY_MILLIS, HOUR_MILLIS, Part, Series};
-use events::time::Timestamp;
-use maud::{Markup, html};
-use nodes_api::calendar::date_time;
 use std::fmt::Write as _;
 
 /// The width of a bar including its gap, and the height of the plot, in SVG units that the page scales.
@@ -21,7 +20,7 @@ const BARS_MIN: usize = 20;
 const TICKS: usize = 4;
 
 /// A chart, with a legend if it has several parts.
-pub(super) fn chart(series: &Series) -> Markup {
+pub(super) fn chart(series: &Series) -> Html {
     let total = series.values.last().copied().unwrap_or_default();
     if series.values.len() > 1 {
         return draw(series, true, (&thousands(total), series.latest));
@@ -42,20 +41,20 @@ pub(super) fn chart(series: &Series) -> Markup {
 }
 
 /// A chart of exactly the days of a series, with their sum and a remark in its caption.
-pub(super) fn whole_chart(series: &Series, remark: &str) -> Markup {
+pub(super) fn whole_chart(series: &Series, remark: &str) -> Html {
     let sum = thousands(series.values.iter().sum::<u64>());
     draw(series, false, (&sum, &format!("in total, {remark}")))
 }
 
 /// A chart of the last hour, with the sum of each part in its caption.
-pub(super) fn recent_chart(series: &Series) -> Markup {
+pub(super) fn recent_chart(series: &Series) -> Html {
     let sum = |part: &Part| part.values.iter().copied().fold(0, u64::saturating_add);
     let sums =
         joined(series.parts.iter().map(|part| format!("{} {}", thousands(sum(part)), part.name)), ", ");
     draw(series, true, (&sums, &format!("since {}", moment(series.began, series.step))))
 }
 
-fn draw(series: &Series, goes_on: bool, (last, now): (&str, &str)) -> Markup {
+fn draw(series: &Series, goes_on: bool, (last, now): (&str, &str)) -> Html {
     let length = series.values.len();
     let room = if goes_on { length.max(BARS_MIN) } else { length };
     let ticks = TICKS.min(room);
@@ -135,7 +134,7 @@ fn told_apart(series: &Series, at: usize) -> String {
 }
 
 /// A small chart for a row of a table.
-pub(super) fn small_chart(values: &[u64], what: &str) -> Markup {
+pub(super) fn small_chart(values: &[u64], what: &str) -> Html {
     let highest = values.iter().copied().max().unwrap_or_default().max(1);
     let mut shape = String::new();
     for (at, &value) in values.iter().enumerate().filter(|(_, value)| **value > 0) {
@@ -157,7 +156,7 @@ fn in_words(part: &Part) -> String {
 }
 
 /// A bar that shows parts of a whole: each part has a name, which is also its CSS class, and a count.
-pub(super) fn share<'a>(parts: impl Iterator<Item = (&'a str, u64)>, whole: u64) -> Markup {
+pub(super) fn share<'a>(parts: impl Iterator<Item = (&'a str, u64)>, whole: u64) -> Html {
     let parts: Vec<_> = parts.filter(|(_, count)| *count > 0).collect();
     let words: Vec<_> = parts.iter().map(|(name, count)| format!("{} {name}", thousands(*count))).collect();
     let mut from = 0;
@@ -191,9 +190,9 @@ fn ceiling(highest: u64) -> u64 {
 fn moment(at: Timestamp, step: u64) -> String {
     // The projector counts by UTC days.
     match step {
-        DAY_MILLIS => date_time(at).strftime("%-d %b").to_string(),
-        HOUR_MILLIS.. => date_time(zone().wall_clock(at)).strftime("%-d %b, %H:%M").to_string(),
-        _ => date_time(zone().wall_clock(at)).strftime("%H:%M").to_string(),
+        DAY_MILLIS => at.to_utc().strftime("%-d %b").to_string(),
+        HOUR_MILLIS.. => zone().wall_clock(at).to_utc().strftime("%-d %b, %H:%M").to_string(),
+        _ => zone().wall_clock(at).to_utc().strftime("%H:%M").to_string(),
     }
 }
 

@@ -10,11 +10,11 @@ use super::{Page, page};
 use crate::Shared;
 use anyhow::Context as _;
 use axum::extract::{Path, State};
+use events::ids::LicenseId;
+use maud::{Html, html};
+use nodes_api::{FoundBy, FoundDevice, FoundLicense, SearchResult, endpoints};
 use ops_present::views::sales::{entitlements_text, kind_text};
 use ops_present::views::search::search;
-use events::ids::LicenseId;
-use maud::{Markup, html};
-use nodes_api::{FoundBy, FoundDevice, FoundLicense, SearchResult, endpoints};
 
 /// The URL contains the code's ID, from which the code cannot be derived.
 pub(crate) async fn show(State(console): Shared, Path(id): Path<String>) -> Page {
@@ -34,7 +34,7 @@ pub(super) fn order_page(sold: &FoundLicense) -> Option<String> {
     Some(format!("/sale/{}", sold.license.or(sold.code).filter(|_| sold.reference.is_some())?))
 }
 
-fn link(device: &FoundDevice) -> Markup {
+fn link(device: &FoundDevice) -> Html {
     named(device.device, device.label.as_deref())
 }
 
@@ -43,7 +43,7 @@ pub(super) fn screen(
     found: &SearchResult,
     sold: &FoundLicense,
     typing_error: Option<&str>,
-) -> Markup {
+) -> Html {
     let owner = found.device.as_ref().zip(sold.license);
     let mut acts = sold.code.map(|code| acts(forms, code, sold)).unwrap_or_default();
     let next = (sold.refused_by.is_some() && !acts.is_empty()).then(|| acts.remove(0));
@@ -86,7 +86,7 @@ pub(super) fn screen(
     }
 }
 
-fn facts(sold: &FoundLicense) -> Markup {
+fn facts(sold: &FoundLicense) -> Html {
     html! {
         dl {
             @if let Some(plan) = &sold.plan {
@@ -104,7 +104,7 @@ fn facts(sold: &FoundLicense) -> Markup {
 
 /// The actions for an unredeemed code. If the code was rejected on a device, applying it is listed first.
 fn acts(forms: &Forms, code: LicenseId, sold: &FoundLicense) -> Vec<Act> {
-    let act = |id: &'static str, name, right, effect: &str, fields: Markup| Act {
+    let act = |id: &'static str, name, right, effect: &str, fields: Html| Act {
         id,
         action: id,
         name,

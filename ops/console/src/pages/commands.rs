@@ -8,7 +8,7 @@ use super::{Page, page};
 use crate::Shared;
 use axum::extract::{Query, State};
 use events::time::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{Cursor, OperationPage, OperationQuery, endpoints};
 use projector::view::OperationView;
 use serde::Deserialize;
@@ -24,10 +24,7 @@ pub(crate) struct PageStart {
     after: String,
 }
 
-pub(crate) async fn show(
-    State(console): Shared,
-    Query(PageStart { after }): Query<PageStart>,
-) -> Page {
+pub(crate) async fn show(State(console): Shared, Query(PageStart { after }): Query<PageStart>) -> Page {
     let changes = match after.is_empty() {
         true => bulk_change::read(&console.api, false, CHANGES_SHOWN).await,
         false => Vec::new(),
@@ -44,7 +41,7 @@ pub(crate) async fn show(
     Ok(page(&console, "/cases", "Commands", &screen(&changes, &orders, &labels, now)))
 }
 
-fn screen(changes: &Markup, orders: &OperationPage, labels: &Labels, now: Timestamp) -> Markup {
+fn screen(changes: &Html, orders: &OperationPage, labels: &Labels, now: Timestamp) -> Html {
     let more = orders.next.as_ref().map(|Cursor(after)| address("/orders", [("after", after.as_str())]));
     html! {
         div.live data-live="" {
@@ -60,7 +57,7 @@ fn screen(changes: &Markup, orders: &OperationPage, labels: &Labels, now: Timest
     }
 }
 
-fn row(order: &OperationView, labels: &Labels, now: Timestamp) -> Markup {
+fn row(order: &OperationView, labels: &Labels, now: Timestamp) -> Html {
     html! {
         tr {
             td { (since(order.ordered_at, now)) }

@@ -17,15 +17,15 @@ use axum::Json;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::header::CONTENT_DISPOSITION;
 use axum::response::{IntoResponse, Response};
-use ops_present::listing::pages;
-use ops_present::output::counted;
-use ops_present::views::search::search;
 use events::ids::{CustomerDigest, LicenseId};
 use events::vocabulary::license::Plan;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::billing::{LicenseDetailsPage, LicenseDetailsQuery};
 use nodes_api::{Cursor, endpoints};
 use nodes_client::Api;
+use ops_present::listing::pages;
+use ops_present::output::counted;
+use ops_present::views::search::search;
 use projector::view::{DeviceSummary, LicenseDetails};
 use serde_json::json;
 
@@ -46,11 +46,7 @@ pub(crate) async fn customer_of(api: &Api, id: &str) -> Result<(LicenseId, Strin
     Ok((details.license, details.customer.context("this license has no customer reference")?))
 }
 
-pub(crate) async fn show(
-    State(console): Shared,
-    Path(id): Path<String>,
-    RawQuery(query): RawQuery,
-) -> Page {
+pub(crate) async fn show(State(console): Shared, Path(id): Path<String>, RawQuery(query): RawQuery) -> Page {
     let api = &console.api;
     let (id, customer) = customer_of(api, &id).await?;
     let query = crate::form::Form::read(query.unwrap_or_default().as_bytes());
@@ -122,10 +118,7 @@ fn erase(forms: &Forms, license: LicenseId) -> Act {
 }
 
 /// A device's history is left out, because it may concern an earlier owner.
-pub(crate) async fn export(
-    State(console): Shared,
-    Path(id): Path<String>,
-) -> Result<Response, PageError> {
+pub(crate) async fn export(State(console): Shared, Path(id): Path<String>) -> Result<Response, PageError> {
     let api = &console.api;
     let (_, customer) = customer_of(api, &id).await?;
     let query = LicenseDetailsQuery { customer: Some(customer.clone()), ..Default::default() };
@@ -139,7 +132,7 @@ pub(crate) async fn export(
 }
 
 /// The last columns describe `devices`, or else name each license's customer.
-pub(super) fn license_table(licenses: &[LicenseDetails], devices: Option<&[DeviceSummary]>) -> Markup {
+pub(super) fn license_table(licenses: &[LicenseDetails], devices: Option<&[DeviceSummary]>) -> Html {
     let rows = licenses.iter().map(|license| html! { tr { (license_cells(license, devices)) } });
     html! { section.panel { (table(&license_heads(devices.is_some()), rows)) } }
 }
@@ -149,11 +142,11 @@ pub(super) fn license_heads(has_devices: bool) -> Vec<&'static str> {
     [&["License", "Status", "Plan.minor", "Ends.minor", "Device"], last].concat()
 }
 
-fn license_name(license: &LicenseDetails) -> Markup {
+fn license_name(license: &LicenseDetails) -> Html {
     html! { @match &license.reference { Some(reference) => bdi { (reference) }, None => (brief(&license.license.to_string())) } }
 }
 
-pub(super) fn license_cells(license: &LicenseDetails, devices: Option<&[DeviceSummary]>) -> Markup {
+pub(super) fn license_cells(license: &LicenseDetails, devices: Option<&[DeviceSummary]>) -> Html {
     let summary = devices.into_iter().flatten().find(|summary| Some(summary.device) == license.device);
     html! {
         td { a href={ "/license/" (license.license) } { (license_name(license)) } }
@@ -171,7 +164,7 @@ pub(super) fn license_cells(license: &LicenseDetails, devices: Option<&[DeviceSu
 }
 
 /// The payments, holds and history of one license, for the customer to read.
-fn statement(license: &LicenseDetails) -> Markup {
+fn statement(license: &LicenseDetails) -> Html {
     let title = html! { "Statement for " (license_name(license)) };
     html! { div.statement { (timeline(&Forms::read_only(), license, &title, &html! { dl { (term_facts(license)) } })) } }
 }

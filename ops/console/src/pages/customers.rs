@@ -10,7 +10,7 @@ use crate::{Console, Shared};
 use anyhow::Result;
 use axum::extract::{Query, State};
 use events::ids::LicenseId;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::billing::LicenseDetailsQuery;
 use nodes_api::roles::Right;
 use nodes_api::{Cursor, endpoints};
@@ -27,14 +27,11 @@ pub(crate) struct Selection {
     after: Option<Cursor>,
 }
 
-pub(super) fn tabs(path: &str) -> Markup {
+pub(super) fn tabs(path: &str) -> Html {
     html! { nav.tabs aria-label="Lists" { @for (to, name) in TABS { a href=(to) aria-current=[(to == path).then_some("page")] { (name) } } } }
 }
 
-pub(crate) async fn customers(
-    State(console): Shared,
-    Query(selection): Query<Selection>,
-) -> Page {
+pub(crate) async fn customers(State(console): Shared, Query(selection): Query<Selection>) -> Page {
     let query =
         LicenseDetailsQuery { after: selection.after, one_per_customer: Some(true), ..Default::default() };
     let (licenses, next) = read(&console, query).await?;
@@ -84,7 +81,7 @@ pub(super) fn older_link<'a>(
     path: &str,
     filter: impl IntoIterator<Item = (&'a str, &'a str)>,
     next: Option<&'a Cursor>,
-) -> Markup {
+) -> Html {
     let older = next.map(|next| address(path, filter.into_iter().chain([("after", next.0.as_str())])));
     html! { @if let Some(older) = older { p.more { a.button.plain href=(older) { "Older" } } } }
 }

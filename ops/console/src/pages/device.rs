@@ -15,14 +15,14 @@ use super::service::{badge, customer_view, device_status};
 use super::{Page, page};
 use crate::Shared;
 use axum::extract::{Path, State};
-use ops_present::output::thousands;
-use ops_present::views::search::firmware_text;
-use ops_present::views::series::DAY_MILLIS;
 use events::ids::DeviceId;
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{DeviceDetail, DeviceHistory, endpoints};
+use ops_present::output::thousands;
+use ops_present::views::search::firmware_text;
+use ops_present::views::series::DAY_MILLIS;
 use projector::CaseStatus;
 use projector::view::advice::Reason;
 use projector::view::{
@@ -64,7 +64,7 @@ fn screen(
     plans: &[Plan],
     titles: &RuleTitles,
     now: Timestamp,
-) -> Markup {
+) -> Html {
     let summary = &detail.summary;
     let device = summary.device;
     let open: Vec<_> = detail.cases.iter().filter(|case| case.standing != CaseStatus::Ended).collect();
@@ -125,7 +125,7 @@ fn screen(
 }
 
 /// The main reason in one line, its details, and the recommended action.
-fn status(detail: &DeviceDetail, why: &Explanation, next: Option<Markup>, now: Timestamp) -> Markup {
+fn status(detail: &DeviceDetail, why: &Explanation, next: Option<Html>, now: Timestamp) -> Html {
     let summary = &detail.summary;
     // Rejections from before the last accepted message are no longer relevant.
     let matters = |refused: &&RefusedView| {
@@ -164,7 +164,7 @@ fn status(detail: &DeviceDetail, why: &Explanation, next: Option<Markup>, now: T
     }
 }
 
-fn unfinished(update: &UnfinishedUpdate, now: Timestamp) -> Markup {
+fn unfinished(update: &UnfinishedUpdate, now: Timestamp) -> Html {
     html! {
         p {
             strong { "Update to firmware " (update.firmware) ": " }
@@ -175,7 +175,7 @@ fn unfinished(update: &UnfinishedUpdate, now: Timestamp) -> Markup {
     }
 }
 
-fn facts(summary: &DeviceSummary, key: Option<&HardwareKeyView>, now: Timestamp) -> Markup {
+fn facts(summary: &DeviceSummary, key: Option<&HardwareKeyView>, now: Timestamp) -> Html {
     html! {
         dl {
             dt { "ID" } dd { code.whole { (summary.device) } }

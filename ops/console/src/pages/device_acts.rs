@@ -3,14 +3,14 @@
 use super::act::Act;
 use super::forms::{Forms, hidden};
 use super::lanes::letter;
+use events::ids::DeviceId;
+use events::vocabulary::shared::Legitimacy;
+use maud::{Html, html};
+use nodes_api::endpoints;
+use nodes_api::roles::Right;
 use ops_present::output::joined;
 use ops_present::output::or_dash;
 use ops_present::views::holders::location_of;
-use events::ids::DeviceId;
-use events::vocabulary::shared::Legitimacy;
-use maud::{Markup, html};
-use nodes_api::endpoints;
-use nodes_api::roles::Right;
 use projector::view::{DeviceSummary, HardwareKeyView, HolderView, ServiceReason};
 
 /// The command kind in the form, its display name, and its effect on the customer.
@@ -168,7 +168,7 @@ pub(super) fn let_in(
     forms: &Forms,
     device: DeviceId,
     (action, name): (&'static str, &'static str),
-    how: &Markup,
+    how: &Html,
 ) -> Act {
     Act {
         id: "let-in",

@@ -3,7 +3,7 @@
 use super::parts::{headline, since, time, times};
 use events::time::Timestamp;
 use events::vocabulary::billing::HoldName;
-use maud::{Markup, html};
+use maud::{Html, html};
 use projector::view::advice::{ChallengeOutcome, Measure, Reason};
 
 /// Puts the reason that matters most first: a fault explains more than the silence that it causes.
@@ -37,7 +37,7 @@ pub(super) const fn measure_of(reason: &Reason) -> Option<&Measure> {
 
 /// `label` replaces the device's ID in the description of a flag.
 #[must_use]
-pub fn reason_text(reason: &Reason, label: Option<&str>, now: Timestamp) -> Markup {
+pub fn reason_text(reason: &Reason, label: Option<&str>, now: Timestamp) -> Html {
     let because = |what: &str| {
         html! {
             @match measure_of(reason) {

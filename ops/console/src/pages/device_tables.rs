@@ -4,12 +4,12 @@ use super::parts::{
     cause, headline, history_text, refusal, settlement, since, source_link, table, time, words,
 };
 use super::rule_titles::RuleTitles;
-use ops_present::output::thousands;
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::OperationKind;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::DeviceHistory;
+use ops_present::output::thousands;
 
 use projector::view::{DeviceHistoryLine, FlagView, OperationView, RefusedView, UsageView};
 use projector::{CaseStatus, CaseView};
@@ -17,12 +17,12 @@ use projector::{CaseStatus, CaseView};
 /// How many recent commands are shown.
 const COMMANDS_SHOWN: usize = 8;
 
-fn panel(title: &str, heads: &[&str], rows: impl ExactSizeIterator<Item = Markup>) -> Markup {
+fn panel(title: &str, heads: &[&str], rows: impl ExactSizeIterator<Item = Html>) -> Html {
     html! { @if rows.len() > 0 { section.panel { h2 { (title) } (table(heads, rows)) } } }
 }
 
 /// Ended cases are listed too, because a customer may quote the number of one.
-pub(super) fn cases(cases: &[CaseView]) -> Markup {
+pub(super) fn cases(cases: &[CaseView]) -> Html {
     let row = |case: &CaseView| {
         let step = case.asks.as_ref().filter(|ask| !ask.settled).map(|ask| ask.kind).or(case.step);
         html! {
@@ -55,7 +55,7 @@ pub(super) fn cases(cases: &[CaseView]) -> Markup {
     panel("Cases", &["Case", "Reason", "Step.minor", "Status", "End.minor"], cases.iter().rev().map(row))
 }
 
-pub(super) fn flags(flags: &[FlagView], titles: &RuleTitles, label: Option<&str>, now: Timestamp) -> Markup {
+pub(super) fn flags(flags: &[FlagView], titles: &RuleTitles, label: Option<&str>, now: Timestamp) -> Html {
     let row = |flag: &FlagView| {
         html! {
             tr {
@@ -73,7 +73,7 @@ pub(super) fn flags(flags: &[FlagView], titles: &RuleTitles, label: Option<&str>
     panel("Flags", &["Rule", "Status", "Count.number.minor", "Raised.minor"], flags.iter().rev().map(row))
 }
 
-pub(super) fn commands(commands: &[OperationView], now: Timestamp) -> Markup {
+pub(super) fn commands(commands: &[OperationView], now: Timestamp) -> Html {
     let row = |command: &OperationView| {
         html! {
             tr {
@@ -92,7 +92,7 @@ pub(super) fn commands(commands: &[OperationView], now: Timestamp) -> Markup {
 }
 
 /// What authorizers reported.
-pub(super) fn usage(usage: &[UsageView], now: Timestamp) -> Markup {
+pub(super) fn usage(usage: &[UsageView], now: Timestamp) -> Html {
     let row = |seen: &UsageView| {
         html! {
             tr { td.free { (seen.summary) } td.number { (thousands(u64::from(seen.reports))) } td.minor { (since(seen.last, now)) } }
@@ -101,7 +101,7 @@ pub(super) fn usage(usage: &[UsageView], now: Timestamp) -> Markup {
     panel("Service usage", &["Last report", "Reports.number", "Latest.minor"], usage.iter().map(row))
 }
 
-pub(super) fn refusals(refusals: &[RefusedView], now: Timestamp) -> Markup {
+pub(super) fn refusals(refusals: &[RefusedView], now: Timestamp) -> Html {
     let row = |refused: &RefusedView| {
         html! {
             tr {
@@ -120,7 +120,7 @@ pub(super) fn refusals(refusals: &[RefusedView], now: Timestamp) -> Markup {
 }
 
 /// The device history, newest first. Consecutive routine lines are collapsed into one.
-pub(super) fn history(story: &DeviceHistory, flags: &[FlagView]) -> Markup {
+pub(super) fn history(story: &DeviceHistory, flags: &[FlagView]) -> Html {
     let is_evidence = |line: &DeviceHistoryLine| flags.iter().any(|flag| flag.evidence.contains(&line.index));
     let is_routine = |line: &DeviceHistoryLine| line.routine && !is_evidence(line);
     let lines: Vec<_> = story.lines.iter().rev().collect();

@@ -7,15 +7,15 @@ use super::service::device_status;
 use super::{Page, page};
 use crate::Shared;
 use axum::extract::{Query, State};
-use ops_present::output::thousands;
-use ops_present::views::scenarios::in_force;
-use ops_present::views::search::firmware_text;
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{Cursor, DeviceQuery, RefusalCode, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, refused};
+use ops_present::output::thousands;
+use ops_present::views::scenarios::in_force;
+use ops_present::views::search::firmware_text;
 use projector::names::key;
 use projector::view::{DeviceSummary, ServiceReason};
 use std::collections::BTreeSet;
@@ -34,10 +34,7 @@ fn query_of(conditions: &Conditions) -> anyhow::Result<DeviceQuery> {
     query.map_err(|error| refused(REFUSED, Some(RefusalCode::Malformed), format!("invalid filter: {error}")))
 }
 
-pub(crate) async fn show(
-    State(console): Shared,
-    Query(mut conditions): Query<Conditions>,
-) -> Page {
+pub(crate) async fn show(State(console): Shared, Query(mut conditions): Query<Conditions>) -> Page {
     // Every filter value is an ID, a name or a state, all of which are lowercase.
     conditions.iter_mut().filter(|(name, _)| name != "after").for_each(|(_, value)| *value = key(value));
     conditions.retain(|(_, value)| !value.is_empty());
@@ -67,9 +64,9 @@ fn screen(
     conditions: &Conditions,
     devices: &[DeviceSummary],
     next: Option<Cursor>,
-    above: &Markup,
+    above: &Html,
     now: Timestamp,
-) -> Markup {
+) -> Html {
     let more = next.map(|Cursor(cursor)| {
         let others = conditions.iter().filter(|(name, _)| name != "after");
         let others = others.map(|(name, value)| (name.as_str(), value.as_str()));
@@ -98,7 +95,7 @@ async fn rules(api: &Api) -> BTreeSet<(String, String)> {
     all.map(|rule| (titles.title(&rule.name), rule.name.clone())).collect()
 }
 
-fn filter(conditions: &Conditions, rules: &BTreeSet<(String, String)>) -> Markup {
+fn filter(conditions: &Conditions, rules: &BTreeSet<(String, String)>) -> Html {
     let value =
         |name: &str| conditions.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
     let choice = |name: &str, label: &str, options: Vec<&str>| {
@@ -134,7 +131,7 @@ fn filter(conditions: &Conditions, rules: &BTreeSet<(String, String)>) -> Markup
 }
 
 /// The first four cells of a device's row: its identity, its state, and where and when it was last seen.
-pub(super) fn first_cells(device: &DeviceSummary, now: Timestamp) -> Markup {
+pub(super) fn first_cells(device: &DeviceSummary, now: Timestamp) -> Html {
     html! {
         td { (named(device.device, device.label.as_deref())) }
         td { (device_status(device)) }
@@ -143,7 +140,7 @@ pub(super) fn first_cells(device: &DeviceSummary, now: Timestamp) -> Markup {
     }
 }
 
-fn row(device: &DeviceSummary, now: Timestamp) -> Markup {
+fn row(device: &DeviceSummary, now: Timestamp) -> Html {
     html! {
         tr {
             (first_cells(device, now))

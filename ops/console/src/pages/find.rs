@@ -13,10 +13,10 @@ use crate::{Console, Shared};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect, Response};
-use ops_present::views::search::{found_by, license_text, network_text, only_device, search_with_invoices};
 use events::ids::{CodeBatchId, DeviceId, FlagId, LotId, RolloutId};
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{FoundBy, FoundLicense, SearchAnswer, SearchResult};
+use ops_present::views::search::{found_by, license_text, network_text, only_device, search_with_invoices};
 
 /// The search uses a form, so that no code and no customer's name is in a URL.
 pub(crate) async fn show(State(console): Shared, body: Bytes) -> Response {
@@ -125,20 +125,20 @@ fn screen(console: &Console, words: &str, answer: &SearchAnswer) -> Page {
 }
 
 /// What to ask the customer for.
-fn advice(why: Option<&str>) -> Markup {
+fn advice(why: Option<&str>) -> Html {
     html! {
         @if let Some(why) = why { p { (sentence(why)) } }
         p.quiet { "You can search for part of a terminal label or an order reference, a complete customer reference, invoice number, reseller's name or activation code, or the case number that the terminal displays." }
     }
 }
 
-fn list(found: &[SearchResult]) -> Markup {
+fn list(found: &[SearchResult]) -> Html {
     html! {
         section.panel.stacked { (table(&["Device", "Status", "Found by", "License", "Reference", "Source"], found.iter().map(row))) }
     }
 }
 
-fn row(found: &SearchResult) -> Markup {
+fn row(found: &SearchResult) -> Html {
     html! {
         tr {
             @match &found.device {

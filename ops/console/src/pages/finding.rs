@@ -14,13 +14,13 @@ use super::rule_titles::RuleTitles;
 use super::{Page, page};
 use crate::Shared;
 use axum::extract::{Path, State};
-use ops_present::output::{counted, thousands};
 use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::{FlagKind, OperationKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{FlagDetail, endpoints};
 use nodes_client::Api;
+use ops_present::output::{counted, thousands};
 use projector::EscalationView;
 use projector::scenario::default_title;
 use projector::view::advice::Advice;
@@ -58,7 +58,7 @@ pub(super) fn title(flag: &FlagView, label: Option<&str>) -> String {
 }
 
 /// What automation did about a subject, and what it does next.
-pub(super) fn standing_on(ladder: &EscalationView) -> Markup {
+pub(super) fn standing_on(ladder: &EscalationView) -> Html {
     let is_told =
         ladder.steps.iter().any(|step| step.is_here && step.kind == OperationKind::Notify && !step.confine);
     let (now, next) = match Advice::is_known(&ladder.advice) {
@@ -78,9 +78,9 @@ fn screen(
     detail: &FlagDetail,
     titles: &RuleTitles,
     label: Option<&str>,
-    evidence: &Markup,
+    evidence: &Html,
     now: Timestamp,
-) -> Markup {
+) -> Html {
     let flag = &detail.flag;
     html! {
         div.live data-live="" {
@@ -112,7 +112,7 @@ fn screen(
 }
 
 /// What automation did, whom that affects, and what it does next.
-pub(super) fn response(escalations: &[EscalationView], detail: Option<&FlagDetail>) -> Markup {
+pub(super) fn response(escalations: &[EscalationView], detail: Option<&FlagDetail>) -> Html {
     html! {
         @if !escalations.is_empty() || detail.is_some_and(|detail| !detail.steps.is_empty()) {
             section.panel {
@@ -125,7 +125,7 @@ pub(super) fn response(escalations: &[EscalationView], detail: Option<&FlagDetai
 }
 
 /// The steps of the policy, with the current one highlighted.
-fn steps(ladder: &EscalationView) -> Markup {
+fn steps(ladder: &EscalationView) -> Html {
     html! {
         p.steps {
             "Policy " bdi { (ladder.policy) } @if ladder.simulate { " (simulated)" } ": "
@@ -138,7 +138,7 @@ fn steps(ladder: &EscalationView) -> Markup {
 }
 
 /// The devices that each step affects. For a NATS user, its terminals are listed, because they may not be participants.
-fn hits(detail: &FlagDetail) -> Markup {
+fn hits(detail: &FlagDetail) -> Html {
     let is_source = matches!(detail.flag.subject, FlagSubject::Source(_));
     html! {
         ul.plainlist {
@@ -158,7 +158,7 @@ pub(super) async fn evidence(
     subject: &FlagSubject,
     indices: &[LogIndex],
     signals: &[ObservationView],
-) -> Markup {
+) -> Html {
     let history = match subject.device().filter(|_| signals.is_empty()) {
         Some(device) => api.get(endpoints::DEVICE_HISTORY.at(device)).await.ok(),
         None => None,
@@ -175,18 +175,18 @@ pub(super) async fn evidence(
     }
 }
 
-pub(super) fn observations(observations: &[ObservationView]) -> Markup {
+pub(super) fn observations(observations: &[ObservationView]) -> Html {
     html! { ol.evidence { @for seen in observations { li { (time(seen.at)) bdi { (seen.description) } } } } }
 }
 
 /// The devices and other subjects that took part. A single device is already shown as the subject.
-pub(super) fn participants(detail: &FlagDetail, now: Timestamp) -> Markup {
+pub(super) fn participants(detail: &FlagDetail, now: Timestamp) -> Html {
     let is_only_subject =
         matches!(&detail.devices[..], [only] if Some(only.device) == detail.flag.subject.device());
     html! { (took_part(detail)) @if !is_only_subject { (named(&detail.devices, now)) } }
 }
 
-fn took_part(detail: &FlagDetail) -> Markup {
+fn took_part(detail: &FlagDetail) -> Html {
     let others: Vec<_> = detail
         .members
         .iter()
@@ -203,7 +203,7 @@ fn took_part(detail: &FlagDetail) -> Markup {
     }
 }
 
-fn named(devices: &[DeviceSummary], now: Timestamp) -> Markup {
+fn named(devices: &[DeviceSummary], now: Timestamp) -> Html {
     let paying = devices.iter().filter(|device| device.license.is_some()).count();
     html! {
         @if !devices.is_empty() {
@@ -217,7 +217,7 @@ fn named(devices: &[DeviceSummary], now: Timestamp) -> Markup {
 }
 
 /// The entries of a flag in a description list.
-pub(super) fn facts(FlagDetail { flag, right, .. }: &FlagDetail, now: Timestamp) -> Markup {
+pub(super) fn facts(FlagDetail { flag, right, .. }: &FlagDetail, now: Timestamp) -> Html {
     let judged = |judged: &FlagDecision| html! { (time(judged.stamp)) " by " bdi { (judged.by) } ": " bdi { (judged.reason) } };
     html! {
         dt { "Detected" } dd { (since(flag.raised_at, now)) ", seen " (times(flag.count)) }
@@ -237,7 +237,7 @@ pub(super) fn facts(FlagDetail { flag, right, .. }: &FlagDetail, now: Timestamp)
 }
 
 /// The form that releases or drops the flag's step, if the circuit breaker holds one.
-fn held_step(forms: &Forms, detail: &FlagDetail) -> Markup {
+fn held_step(forms: &Forms, detail: &FlagDetail) -> Html {
     let flag = &detail.flag;
     let is_held =
         detail.ladders.iter().any(|it| it.flag == flag.id && it.advice.contains(&Advice::ResetBreaker));
@@ -255,7 +255,7 @@ fn held_step(forms: &Forms, detail: &FlagDetail) -> Markup {
 }
 
 /// The form that marks a flag as a true or false positive. An open flag can also be closed.
-fn judge(forms: &Forms, flag: &FlagView, right: Option<bool>) -> Markup {
+fn judge(forms: &Forms, flag: &FlagView, right: Option<bool>) -> Html {
     let is_open = flag.cleared.is_none();
     html! {
         @if (is_open || right != Some(true)) && forms.may(endpoints::CONFIRM_FLAG.right()) {
@@ -329,7 +329,7 @@ mod tests {
 
     #[test]
     fn a_flag_shows_what_was_counted() {
-        let detail = testkit::views::flag_with_observation("365 days, by <kim>");
+        let detail: FlagDetail = testkit::views::flag_with_observation("365 days, by <kim>");
         let shown = observations(detail.flag.observations()).into_string();
         assert!(shown.contains("365 days, by &lt;kim&gt;"), "{shown}");
     }

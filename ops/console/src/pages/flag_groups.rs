@@ -4,18 +4,18 @@ use super::cases::link;
 use super::forms::{Forms, hidden, no_default_button};
 use super::parts::since;
 use super::rule_titles::RuleTitles;
-use ops_present::output::thousands;
-use ops_present::views::cases::group_contents;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::endpoints;
+use ops_present::output::thousands;
+use ops_present::views::cases::group_contents;
 use projector::scenario::default_title;
 use projector::view::FlagGroup;
 
 /// Renders nothing if there is nothing to combine, or the user may not decide it. The group was read at `through`.
-pub(super) fn group_form(forms: &Forms, group: &FlagGroup, through: LogIndex, titles: &RuleTitles) -> Markup {
+pub(super) fn group_form(forms: &Forms, group: &FlagGroup, through: LogIndex, titles: &RuleTitles) -> Html {
     let flags: u32 = group.flags.values().sum();
     if flags == 0 || flags == 1 && !group.stopped || !forms.may(endpoints::DECIDE_FLAG_GROUP.right()) {
         return html! {};
@@ -52,12 +52,12 @@ pub(super) fn group_form(forms: &Forms, group: &FlagGroup, through: LogIndex, ti
 }
 
 /// Marks a rule that its circuit breaker has stopped.
-pub(super) fn stopped_badge(group: &FlagGroup) -> Markup {
+pub(super) fn stopped_badge(group: &FlagGroup) -> Html {
     html! { @if group.stopped { span.state.restricted { "stopped" } } }
 }
 
 /// A stopped rule in the overview's list of attacks.
-pub(super) fn overview_row(group: &FlagGroup, now: Timestamp) -> Markup {
+pub(super) fn overview_row(group: &FlagGroup, now: Timestamp) -> Html {
     let title = group.title.clone().unwrap_or_else(|| default_title(&group.rule));
     html! {
         h3 { a href=(link(&group.rule)) { (title) } " " (stopped_badge(group)) }
@@ -68,7 +68,7 @@ pub(super) fn overview_row(group: &FlagGroup, now: Timestamp) -> Markup {
     }
 }
 
-fn affected(group: &FlagGroup) -> Markup {
+fn affected(group: &FlagGroup) -> Html {
     html! { span { (thousands(group.subjects)) " affected, " (thousands(group.licensed)) " with a license" } }
 }
 

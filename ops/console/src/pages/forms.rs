@@ -2,7 +2,7 @@
 
 use crate::Console;
 use crate::form::Form;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::roles::Right;
 
 pub(super) struct Forms<'a> {
@@ -58,7 +58,7 @@ impl<'a> Fields<'a> {
     }
 
     /// A text field that keeps the input of a rejected form. `example` is its placeholder.
-    pub(super) fn text(self, label: &str, name: &str, example: &str, is_required: bool) -> Markup {
+    pub(super) fn text(self, label: &str, name: &str, example: &str, is_required: bool) -> Html {
         html! {
             label { (label) input name=(name) value=(self.value(name, "")) placeholder=(example) required[is_required] autocomplete="off"; }
         }
@@ -70,16 +70,16 @@ impl<'a> Fields<'a> {
     }
 
     /// Identifies the form. The page's script does not refresh an element that has `data-typed`.
-    pub(super) fn id(self) -> Markup {
+    pub(super) fn id(self) -> Html {
         html! { input type="hidden" name="form" value=(self.id) data-typed[self.is_refused()]; }
     }
 
     /// The field for a reason, which is stored in the log, with the form's id.
-    pub(super) fn reason(self) -> Markup {
+    pub(super) fn reason(self) -> Html {
         self.reason_called("Reason")
     }
 
-    pub(super) fn reason_called(self, label: &str) -> Markup {
+    pub(super) fn reason_called(self, label: &str) -> Html {
         html! {
             (self.id())
             label { (label)
@@ -89,17 +89,17 @@ impl<'a> Fields<'a> {
     }
 }
 
-pub(super) fn hidden(name: &str, value: impl std::fmt::Display) -> Markup {
+pub(super) fn hidden(name: &str, value: impl std::fmt::Display) -> Html {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
 /// Precedes buttons with different effects. Enter in a field presses a form's first button, unless that is disabled.
-pub(super) fn no_default_button() -> Markup {
+pub(super) fn no_default_button() -> Html {
     html! { input type="submit" disabled hidden; }
 }
 
 /// A button that reveals a form, which posts to `path`. It is open if the form was rejected.
-pub(super) fn collapsed(name: &str, path: &str, fields: Fields, contents: &Markup) -> Markup {
+pub(super) fn collapsed(name: &str, path: &str, fields: Fields, contents: &Html) -> Html {
     html! {
         div.actions {
             details.act id=(fields.id) open[fields.is_refused()] {

@@ -1,6 +1,6 @@
 //! Decorative icons beside texts.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The strokes of each icon, on a 24×24 grid.
 const SHAPES: [(&str, &str); 12] = [
@@ -18,7 +18,7 @@ const SHAPES: [(&str, &str); 12] = [
     ("next", "M9 6l6 6-6 6"),
 ];
 
-pub(super) fn icon(name: &str) -> Markup {
+pub(super) fn icon(name: &str) -> Html {
     let shape = SHAPES.iter().find(|(known, _)| *known == name).map_or("", |(_, shape)| shape);
     html! {
         svg.icon viewBox="0 0 24 24" aria-hidden="true" focusable="false" { path d=(shape) {} }
@@ -26,7 +26,7 @@ pub(super) fn icon(name: &str) -> Markup {
 }
 
 /// The logo: rows of terminals, one of which differs.
-pub(super) fn mark() -> Markup {
+pub(super) fn mark() -> Html {
     html! {
         svg.mark viewBox="0 0 22 22" aria-hidden="true" focusable="false" {
             path d="M1 1h5v5H1zM8.5 1h5v5h-5zM16 1h5v5h-5zM1 8.5h5v5H1zM8.5 8.5h5v5h-5zM1 16h5v5H1zM8.5 16h5v5h-5zM16 16h5v5h-5z" {}

@@ -1,14 +1,14 @@
 //! Shows what sets the devices of one rule apart from the rest of the fleet.
 
 use super::parts::address;
+use maud::{Html, html};
+use nodes_client::Api;
 use ops_present::output::thousands;
 use ops_present::views::cases::PendingDecisions;
 use ops_present::views::shared_properties::{Distinction, SharedProperty, distinctions};
-use maud::{Markup, html};
-use nodes_client::Api;
 
 /// Renders nothing if there are few devices, or nothing sets them apart. All items are of one rule.
-pub(super) async fn panel(api: &Api, pending: &PendingDecisions) -> Markup {
+pub(super) async fn panel(api: &Api, pending: &PendingDecisions) -> Html {
     let cases = pending.cases.iter().map(|case| (case.kind, &case.subject));
     let held = pending.held.iter().map(|step| (step.kind, &step.subject));
     let items =
@@ -27,7 +27,7 @@ pub(super) async fn panel(api: &Api, pending: &PendingDecisions) -> Markup {
 }
 
 /// One sentence that compares the examined devices with the others.
-pub(super) fn in_words(distinction: &Distinction) -> Markup {
+pub(super) fn in_words(distinction: &Distinction) -> Html {
     let Distinction { shared: SharedProperty { property, value, devices }, examined, .. } = distinction;
     let link = html! { a href=(address("/device", [(*property, value.as_str())])) { (value) } };
     html! {

@@ -5,10 +5,10 @@ use super::parts::{since, table};
 use super::{Page, page};
 use crate::Shared;
 use axum::extract::State;
-use ops_present::output::{or_dash, thousands};
 use events::keyring::KeyNumbers;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{OutdatedQuery, endpoints};
+use ops_present::output::{or_dash, thousands};
 
 const DEVICES_SHOWN: usize = 50;
 
@@ -67,7 +67,7 @@ pub(crate) async fn show(State(console): Shared) -> Page {
     Ok(page(&console, "/rollouts", "Keys and trust bundles", &main))
 }
 
-fn key_set(number: u32, sets: KeyNumbers) -> Markup {
+fn key_set(number: u32, sets: KeyNumbers) -> Html {
     html! {
         (number)
         @if number <= sets.stolen_through { " " span.state.restricted { "stolen" } }

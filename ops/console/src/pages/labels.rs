@@ -4,12 +4,12 @@ use super::parts::device_link;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::Response;
-use ops_present::listing::pages;
-use ops_present::output::{counted, joined};
 use events::ids::DeviceId;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{DeviceQuery, endpoints};
 use nodes_client::Api;
+use ops_present::listing::pages;
+use ops_present::output::{counted, joined};
 use projector::view::DeviceSummary;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ pub(crate) async fn track_missing(request: Request, next: Next) -> Response {
     MISSING.scope(Cell::new(0), next.run(request)).await
 }
 
-pub(super) fn missing_notice() -> Markup {
+pub(super) fn missing_notice() -> Html {
     let count = MISSING.try_with(Cell::get).unwrap_or(0);
     html! {
         @if count > 0 {
@@ -69,7 +69,7 @@ impl Labels {
     }
 
     /// The label, if there is one, and the id.
-    pub(super) fn link(&self, device: DeviceId) -> Markup {
+    pub(super) fn link(&self, device: DeviceId) -> Html {
         named(device, self.get(Some(device)))
     }
 
@@ -80,7 +80,7 @@ impl Labels {
 }
 
 /// Renders a device as the label printed on the terminal, followed by its ID.
-pub(super) fn named(device: DeviceId, label: Option<&str>) -> Markup {
+pub(super) fn named(device: DeviceId, label: Option<&str>) -> Html {
     html! {
         @if let Some(label) = label { strong { a href={ "/device/" (device) } { (label) } } " " }
         (device_link(device))

@@ -2,16 +2,16 @@
 //! used it at once.
 
 use super::parts::{standing, time};
-use ops_present::views::holders::{location_of, proof_of};
 use events::time::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
+use ops_present::views::holders::{location_of, proof_of};
 use projector::view::HolderView;
 
 const WIDTH: u64 = 1_000;
 /// The minimum width of a lane, so that it stays visible.
 const WIDTH_MIN: u64 = 12;
 
-pub(super) fn lanes(holders: &[HolderView]) -> Markup {
+pub(super) fn lanes(holders: &[HolderView]) -> Html {
     let begins = |holder: &HolderView| holder.sessions.first().copied().unwrap_or(holder.last_heard);
     let first = holders.iter().map(begins).min().unwrap_or_default();
     let last = holders.iter().map(|holder| holder.last_heard).max().unwrap_or_default();

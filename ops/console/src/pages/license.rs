@@ -9,11 +9,11 @@ use super::parts::{address, time};
 use super::{Page, page};
 use crate::Shared;
 use axum::extract::{Path, State};
+use events::ids::LicenseId;
+use maud::{Html, html};
+use nodes_api::endpoints;
 use ops_present::views::ledger::{credit_text, has_ended, is_in_grace, status_text};
 use ops_present::views::sales::{entitlements_text, license_status};
-use events::ids::LicenseId;
-use maud::{Markup, html};
-use nodes_api::endpoints;
 use projector::view::{LicenseDetails, LicenseState, LicenseTerm, LicenseView};
 
 pub(crate) async fn show(State(console): Shared, Path(id): Path<String>) -> Page {
@@ -47,7 +47,7 @@ pub(crate) async fn show(State(console): Shared, Path(id): Path<String>) -> Page
 }
 
 /// The summary on a device's page.
-pub(super) fn license_facts(license: &LicenseDetails) -> Markup {
+pub(super) fn license_facts(license: &LicenseDetails) -> Html {
     html! {
         dl {
             dt { "Status" } dd { (term_badge(&license.term)) " " a href={ "/license/" (license.license) } { "Payments and changes" } }
@@ -57,7 +57,7 @@ pub(super) fn license_facts(license: &LicenseDetails) -> Markup {
     }
 }
 
-pub(super) fn term_facts(license: &LicenseDetails) -> Markup {
+pub(super) fn term_facts(license: &LicenseDetails) -> Html {
     let term = &license.term;
     html! {
         dt { @if has_ended(term) && term.ends.is_some() { "Ended" } @else if is_in_grace(term) { "Ran out" } @else { "Ends" } } dd { strong { (end_date(term)) } }
@@ -83,7 +83,7 @@ pub(super) fn term_facts(license: &LicenseDetails) -> Markup {
     }
 }
 
-fn sale_facts(license: &LicenseDetails) -> Markup {
+fn sale_facts(license: &LicenseDetails) -> Html {
     html! {
         @if let Some(customer) = &license.customer { dt { "Customer" } dd { a href={ "/customer/" (license.license) } { (customer) } } }
         @if let Some(reference) = &license.reference {
@@ -97,7 +97,7 @@ fn sale_facts(license: &LicenseDetails) -> Markup {
     }
 }
 
-pub(super) fn end_date(term: &LicenseTerm) -> Markup {
+pub(super) fn end_date(term: &LicenseTerm) -> Html {
     match (term.ends, term.paid_again_at) {
         (Some(end), _) => time(end),
         (None, _) if term.endless => html! { "never" },
@@ -106,7 +106,7 @@ pub(super) fn end_date(term: &LicenseTerm) -> Markup {
     }
 }
 
-pub(super) fn term_badge(term: &LicenseTerm) -> Markup {
+pub(super) fn term_badge(term: &LicenseTerm) -> Html {
     let color = match term.stage() {
         "active" if is_in_grace(term) => "suspect",
         "active" => "legitimate",
@@ -117,7 +117,7 @@ pub(super) fn term_badge(term: &LicenseTerm) -> Markup {
     html! { span class={ "state " (color) } { (status_text(term)) } }
 }
 
-pub(super) fn license_state(license: &LicenseView) -> Markup {
+pub(super) fn license_state(license: &LicenseView) -> Html {
     let status = license_status(license);
     html! {
         @match license.state {
@@ -130,6 +130,6 @@ pub(super) fn license_state(license: &LicenseView) -> Markup {
     }
 }
 
-pub(super) fn reseller_link(name: &str) -> Markup {
+pub(super) fn reseller_link(name: &str) -> Html {
     html! { a href=(address("/sales", [("reseller", name)])) { (name) } }
 }

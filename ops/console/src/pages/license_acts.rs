@@ -4,13 +4,13 @@ use super::act::Act;
 use super::forms::{Fields, Forms, hidden};
 use super::parts::with_days;
 use crate::time_zone::zone;
-use ops_present::views::ledger::{has_ended, hold_text, is_in_grace};
-use ops_present::views::sales::{entitlements_text, term_text};
 use events::ids::{DeviceId, LicenseId};
 use events::vocabulary::license::Plan;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{BatchQuery, endpoints};
 use nodes_client::Api;
+use ops_present::views::ledger::{has_ended, hold_text, is_in_grace};
+use ops_present::views::sales::{entitlements_text, term_text};
 use projector::view::{LicenseDetails, PlanView, UnusedCode};
 
 /// The plan selector offers the plans of this many recent batches.
@@ -301,8 +301,8 @@ impl LicenseActs<'_> {
         id: &'static str,
         action: &'static str,
         name: &'static str,
-        effect: Markup,
-        fields: impl FnOnce(Fields) -> Markup,
+        effect: Html,
+        fields: impl FnOnce(Fields) -> Html,
     ) -> Act {
         let fields = html! {
             @if let Some(device) = self.device { (hidden("device", device)) }
@@ -316,11 +316,11 @@ fn risky(act: Act) -> Act {
     Act { is_risky: true, ..act }
 }
 
-pub(super) fn date(fields: Fields, name: &str, label: &str, is_required: bool) -> Markup {
+pub(super) fn date(fields: Fields, name: &str, label: &str, is_required: bool) -> Html {
     html! { label.short { (label) input type="date" name=(name) value=(fields.value(name, "")) required[is_required]; } }
 }
 
-fn target(fields: Fields) -> Markup {
+fn target(fields: Fields) -> Html {
     html! { label { "To device" input name="to" value=(fields.value("to", "")) required placeholder="label or ID" autocomplete="off"; } }
 }
 
@@ -360,6 +360,6 @@ pub(super) async fn sold_plans(api: &Api) -> Vec<Plan> {
     plans
 }
 
-pub(super) fn plan_list(plans: &[Plan]) -> Markup {
+pub(super) fn plan_list(plans: &[Plan]) -> Html {
     html! { datalist #plans { @for plan in plans { option value=(plan.name) { (entitlements_text(&plan.entitlements)) } } } }
 }

@@ -6,10 +6,10 @@ use super::page;
 use super::parts::{table, time, with_days, with_times};
 use crate::Console;
 use crate::form::Form;
-use axum::response::Html;
+use axum::response::Html as Document;
+use maud::{Html, html};
 use ops_present::times::{far_off_warning, now};
 use ops_present::views::ledger::{change_text, credit_text, hold_text, payment_text};
-use maud::{Markup, html};
 use projector::view::{Impact, LicenseDetails, LicenseTerm};
 
 pub(crate) fn preview(
@@ -19,7 +19,7 @@ pub(crate) fn preview(
     action: &str,
     form: &Form,
     back: &str,
-) -> Html<String> {
+) -> Document<String> {
     let after = impact.result.as_deref().unwrap_or(&license.term);
     let credit = |term: &LicenseTerm| {
         if term.credit_seconds < 60 { "none".to_owned() } else { credit_text(term.credit_seconds) }
@@ -61,7 +61,7 @@ pub(crate) fn preview(
 }
 
 /// The payment, hold or change that the form is about, and what the user has entered.
-fn subject(license: &LicenseDetails, action: &str, form: &Form) -> Markup {
+fn subject(license: &LicenseDetails, action: &str, form: &Form) -> Html {
     let change = form.get("change").parse().ok();
     let payment = license.payments.iter().find(|it| match change {
         Some(index) => it.index == index || it.refund_index == change,

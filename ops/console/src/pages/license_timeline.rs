@@ -3,17 +3,17 @@
 use super::forms::{Fields, Forms, hidden};
 use super::license_acts::date;
 use super::parts::{time, with_days};
-use ops_present::views::ledger::{hold_text, payment_text};
 use events::ids::LogIndex;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::endpoints;
+use ops_present::views::ledger::{hold_text, payment_text};
 use projector::view::{LicenseDetails, LicenseOperation};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// Authors and reasons are for staff, so a printed statement leaves them out.
-pub(super) fn timeline(forms: &Forms, license: &LicenseDetails, title: &Markup, head: &Markup) -> Markup {
-    let action = |action: &str, name: &str, index: LogIndex, inputs: &dyn Fn(Fields) -> Markup| {
+pub(super) fn timeline(forms: &Forms, license: &LicenseDetails, title: &Html, head: &Html) -> Html {
+    let action = |action: &str, name: &str, index: LogIndex, inputs: &dyn Fn(Fields) -> Html| {
         let id = format!("{action}-{index}");
         let fields = forms.fields(&id);
         html! {

@@ -14,13 +14,13 @@ use crate::time_zone::zone;
 use anyhow::Result;
 use axum::extract::{RawQuery, State};
 use axum::response::Response;
+use events::time::Timestamp;
+use maud::{Html, html};
+use nodes_api::billing::LicenseDetailsQuery;
+use nodes_api::{Cursor, endpoints};
 use ops_present::listing::pages;
 use ops_present::output::Column;
 use ops_present::times::{self, TimeRole};
-use events::time::Timestamp;
-use maud::{Markup, html};
-use nodes_api::billing::LicenseDetailsQuery;
-use nodes_api::{Cursor, endpoints};
 use projector::view::{LicenseDetails, PlanView};
 
 const FILTERS: [&str; 6] = ["plan", "status", "reseller", "ends_from", "ends_until", "unassigned"];
@@ -69,7 +69,7 @@ impl Filter {
         })
     }
 
-    fn form(&self, plans: &[PlanView]) -> Markup {
+    fn form(&self, plans: &[PlanView]) -> Html {
         let value = |name| self.0.get(name);
         let choice = |name, label: &str, options: Vec<(&str, &str)>| {
             html! {
@@ -159,10 +159,7 @@ const COLUMNS: &[Column<LicenseDetails>] = &[
     ("reseller", |it| it.reseller.clone()),
 ];
 
-pub(crate) async fn export(
-    State(console): Shared,
-    RawQuery(query): RawQuery,
-) -> Result<Response, PageError> {
+pub(crate) async fn export(State(console): Shared, RawQuery(query): RawQuery) -> Result<Response, PageError> {
     let query = Filter::read(&query.unwrap_or_default()).conditions()?;
     download(
         "licenses",

@@ -2,8 +2,8 @@
 
 use super::frame;
 use super::parts::{address, sentence};
-use axum::response::Html;
-use maud::{Markup, html};
+use axum::response::Html as Document;
+use maud::{Html, html};
 
 tokio::task_local! {
     /// The logged-in user, for the page layout. It is not set in a single-user console.
@@ -18,7 +18,7 @@ pub(crate) struct LoginWays {
 }
 
 /// `next` is the page that follows the login.
-pub(crate) fn page(ways: LoginWays, next: &str, problem: Option<&str>) -> Html<String> {
+pub(crate) fn page(ways: LoginWays, next: &str, problem: Option<&str>) -> Document<String> {
     let main = html! {
         div.alone.login {
             h1 { "Log in" }
@@ -39,7 +39,7 @@ pub(crate) fn page(ways: LoginWays, next: &str, problem: Option<&str>) -> Html<S
     frame("Log in", &html! {}, &main)
 }
 
-pub(super) fn account() -> Markup {
+pub(super) fn account() -> Html {
     html! {
         @if let Ok(name) = LOGGED_IN.try_get() {
             form.account method="post" action="/logout" { bdi { (name) } button.plain #log-out title=(name) { "Log out" } }

@@ -9,7 +9,7 @@ use crate::form::Form;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Redirect;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{LoginList, SwitchLogin, TokenList, TokenView, endpoints};
 
 pub(crate) async fn show(State(console): Shared) -> Page {
@@ -52,7 +52,7 @@ pub(crate) async fn show(State(console): Shared) -> Page {
     Ok(page(&console, "/changes", "Logins", &main))
 }
 
-fn token_row(token: &TokenView) -> Markup {
+fn token_row(token: &TokenView) -> Html {
     html! {
         tr {
             td { (token.name) }

@@ -59,14 +59,14 @@ pub(super) mod statement;
 use super::guard::IS_REFRESH;
 use super::{Console, Notice};
 use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse, Response};
-use ops_present::exit_code::code_of;
+use axum::response::{Html as Document, IntoResponse, Response};
 use icons::{icon, mark};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use nodes_client::exit::UNREACHABLE;
+use ops_present::exit_code::code_of;
 
 /// A page, or an error.
-pub(super) type Page = Result<Html<String>, PageError>;
+pub(super) type Page = Result<Document<String>, PageError>;
 
 /// A page could not be rendered, because no node responds or the user's role is insufficient.
 pub(super) struct PageError(anyhow::Error);
@@ -98,12 +98,12 @@ const SCREENS: [(&str, &str, &str); 8] = [
 ];
 
 /// Renders a complete page in the section at `path`.
-fn page(console: &Console, path: &str, title: &str, main: &Markup) -> Html<String> {
+fn page(console: &Console, path: &str, title: &str, main: &Html) -> Document<String> {
     page_with_words(console, path, title, "", main)
 }
 
 /// As `page`, with `words` in the search field.
-fn page_with_words(console: &Console, path: &str, title: &str, words: &str, main: &Markup) -> Html<String> {
+fn page_with_words(console: &Console, path: &str, title: &str, words: &str, main: &Html) -> Document<String> {
     let is_refresh = IS_REFRESH.try_get().unwrap_or_default();
     let said = if is_refresh { None } else { console.said.lock().take() };
     frame(
@@ -126,7 +126,7 @@ fn page_with_words(console: &Console, path: &str, title: &str, words: &str, main
 
 /// A notice that the state is stale or that some nodes did not respond, which explains a slow page. The overview lists
 /// both as health issues.
-fn silent_nodes(console: &Console, path: &str) -> Markup {
+fn silent_nodes(console: &Console, path: &str) -> Html {
     let urls = if path == "/" { Vec::new() } else { console.api.silent_nodes() };
     let names: Vec<_> = urls.iter().map(|url| url.trim_start_matches("https://")).collect();
     html! {
@@ -148,7 +148,7 @@ fn silent_nodes(console: &Console, path: &str) -> Markup {
 }
 
 /// The links to the screens, and the search.
-fn navigation(path: &str, words: &str) -> Markup {
+fn navigation(path: &str, words: &str) -> Html {
     html! {
         nav aria-label="Main navigation" {
             @for (at, (to, name, picture)) in SCREENS.into_iter().enumerate() {
@@ -164,7 +164,7 @@ fn navigation(path: &str, words: &str) -> Markup {
     }
 }
 
-fn frame(title: &str, head: &Markup, main: &Markup) -> Html<String> {
+fn frame(title: &str, head: &Html, main: &Html) -> Document<String> {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -189,7 +189,7 @@ fn frame(title: &str, head: &Markup, main: &Markup) -> Html<String> {
             }
         }
     };
-    Html(page.into_string())
+    Document(page.into_string())
 }
 
 /// The error page for an unauthorized browser, without navigation links.
@@ -205,7 +205,7 @@ fn missing(status: StatusCode, why: &str) -> Response {
     (status, frame("Error", &navigation("", ""), &main)).into_response()
 }
 
-fn error(why: &str) -> Markup {
+fn error(why: &str) -> Html {
     html! { div.alone { h1 { "This page cannot be shown" } p.said.bad { (parts::sentence(why)) } } }
 }
 

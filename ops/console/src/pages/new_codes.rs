@@ -3,10 +3,10 @@
 use super::forms::{Fields, collapsed, hidden};
 use crate::catalog_actions::{KEY, KEY_BYTES};
 use crate::form::Form;
-use ops_present::views::sales::DEFAULT_RESELLER;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::PlainCode;
 use nodes_client::random::random_text;
+use ops_present::views::sales::DEFAULT_RESELLER;
 use platform::entropy::OsEntropy;
 use projector::view::PlanView;
 
@@ -16,7 +16,7 @@ const KINDS: [(&str, &str); 3] = [
     ("same-plan", "Top-up for this plan"),
 ];
 
-pub(super) fn form(fields: Fields, plans: &[PlanView], reseller: Option<&str>) -> Markup {
+pub(super) fn form(fields: Fields, plans: &[PlanView], reseller: Option<&str>) -> Html {
     if plans.is_empty() {
         return html! { p.quiet { "To issue codes here, first " a href="/plans" { "create a plan" } "." } };
     }
@@ -39,7 +39,7 @@ pub(super) fn form(fields: Fields, plans: &[PlanView], reseller: Option<&str>) -
 
 /// The download button sends `form` again, which returns the same codes. An error opens in a new tab, so that this page
 /// keeps them.
-pub(super) fn issued(codes: &[PlainCode], form: &Form) -> Markup {
+pub(super) fn issued(codes: &[PlainCode], form: &Form) -> Html {
     html! {
         form method="post" action="/sales" target="_blank" {
             @for (name, value) in form.fields() { (hidden(name, value)) }

@@ -2,11 +2,11 @@
 
 use super::forms::Fields;
 use crate::time_zone::zone;
-use ops_present::output::thousands;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::DeviceGroup;
+use ops_present::output::thousands;
 
-pub(super) fn new_rollout(fields: Fields, groups: &[DeviceGroup]) -> Markup {
+pub(super) fn new_rollout(fields: Fields, groups: &[DeviceGroup]) -> Html {
     html! {
         details.panel.edit #start open[fields.is_refused()] {
             summary { "Start a rollout" }

@@ -9,19 +9,19 @@ use super::device_acts::{
 use super::forms::{Forms, hidden};
 use super::license_acts::{LicenseActs, move_here};
 use events::ids::DeviceId;
-use maud::{Markup, html};
+use maud::{Html, html};
 use projector::view::advice::Advice;
 use projector::view::{Explanation, LicenseDetails, NextAction, NextActionKind as Kind};
 
 pub(super) struct NextStep {
-    words: Markup,
+    words: Html,
     /// The caller may have a clone, and only the owner has the code.
     asks_for_code: bool,
     /// The form that carries out the advice. There is none if the customer or a technician must act first.
     main: Option<Act>,
     alternatives: Vec<Act>,
     /// The advice that applies after the first.
-    later: Option<Markup>,
+    later: Option<Html>,
 }
 
 impl NextStep {
@@ -101,7 +101,7 @@ impl NextStep {
         self.main.iter().chain(&self.alternatives).any(|own| own.id == act.id)
     }
 
-    pub(super) fn show(&self, forms: &Forms) -> Markup {
+    pub(super) fn show(&self, forms: &Forms) -> Html {
         let is_refused = self.alternatives.iter().any(|act| forms.fields(act.id).is_refused());
         html! {
             div.recommended {

@@ -9,14 +9,14 @@ use super::parts::{sentence, standing, table, time};
 use super::{Page, authorizers, page, service_state};
 use crate::Shared;
 use axum::extract::State;
+use events::time::Timestamp;
+use maud::{Html, html};
+use nodes_api::health_issues::Severity;
+use nodes_api::{Role, endpoints};
 use ops_present::output::{counted, thousands};
 use ops_present::views::cases::flag_groups;
 use ops_present::views::overview::{NodeState, Overview, region_name};
 use ops_present::views::series;
-use events::time::Timestamp;
-use maud::{Markup, html};
-use nodes_api::health_issues::Severity;
-use nodes_api::{Role, endpoints};
 use projector::view::{BreakerView, BulkChangeView, FlagGroup, FlagGroups};
 
 /// How many bulk changes are shown besides the pending ones. The Commands page has the rest.
@@ -43,7 +43,7 @@ fn screen(
     stopped: &[FlagGroup],
     changes: &[BulkChangeView],
     reader: &Reader,
-) -> Markup {
+) -> Html {
     let (pending, applied): (Vec<_>, Vec<_>) =
         changes.iter().cloned().partition(|it| it.waits_until.is_some());
     html! {
@@ -78,7 +78,7 @@ fn most_urgent(mut changes: Vec<BulkChangeView>) -> Vec<BulkChangeView> {
 }
 
 /// The headline, with the number of health issues and attack types.
-fn state(now: &Overview, headline: &str, attack_types: usize) -> Markup {
+fn state(now: &Overview, headline: &str, attack_types: usize) -> Html {
     let (sign, picture) = match now.troubles.first() {
         Some(worst) if worst.trouble.severity > Severity::Warning => ("bad", "look"),
         None if attack_types == 0 && now.undecided == 0 => ("good", "well"),
@@ -100,7 +100,7 @@ fn state(now: &Overview, headline: &str, attack_types: usize) -> Markup {
     }
 }
 
-fn health_issues(now: &Overview) -> Markup {
+fn health_issues(now: &Overview) -> Html {
     html! {
         @if !now.troubles.is_empty() {
             ul.troubles #health aria-label="Health issues" {
@@ -116,7 +116,7 @@ fn health_issues(now: &Overview) -> Markup {
 }
 
 /// What waits for an operator, each with a link to the page on which it is decided.
-fn decisions(now: &Overview, pending: &[BulkChangeView]) -> Markup {
+fn decisions(now: &Overview, pending: &[BulkChangeView]) -> Html {
     let item = |what: &str, detail: &str, to: &str| {
         html! { li { div { strong { (what) } p.quiet { (detail) } } a.button.plain href=(to) { "Review" } } }
     };
@@ -157,7 +157,7 @@ fn decisions(now: &Overview, pending: &[BulkChangeView]) -> Markup {
     }
 }
 
-fn devices(now: &Overview) -> Markup {
+fn devices(now: &Overview) -> Html {
     let counts = || now.legitimacy.iter().filter(|(_, count)| **count > 0);
     html! {
         section.tile {
@@ -176,7 +176,7 @@ fn devices(now: &Overview) -> Markup {
     }
 }
 
-fn heartbeats(now: &Overview) -> Markup {
+fn heartbeats(now: &Overview) -> Html {
     let hour = now.charts.hours.last();
     html! {
         section.tile {
@@ -199,7 +199,7 @@ fn heartbeats(now: &Overview) -> Markup {
     }
 }
 
-fn silent(now: &Overview) -> Markup {
+fn silent(now: &Overview) -> Html {
     let count: u64 = now.silent.values().copied().map(u64::from).sum();
     html! {
         section.tile {
@@ -218,7 +218,7 @@ fn silent(now: &Overview) -> Markup {
     }
 }
 
-fn flags(now: &Overview, attacks: &[Attack], stopped: &[FlagGroup]) -> Markup {
+fn flags(now: &Overview, attacks: &[Attack], stopped: &[FlagGroup]) -> Html {
     let mut rules: Vec<_> = now.flags_by_rule.iter().filter(|(_, count)| **count > 0).collect();
     rules.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
     let count: u64 = rules.iter().map(|(_, count)| u64::from(**count)).sum();
@@ -240,7 +240,7 @@ fn flags(now: &Overview, attacks: &[Attack], stopped: &[FlagGroup]) -> Markup {
 }
 
 /// The circuit breaker stops automation if it restricts too many devices. An operator can also stop and resume it.
-fn automation(now: &Overview, forms: &Forms) -> Markup {
+fn automation(now: &Overview, forms: &Forms) -> Html {
     let BreakerView { open, tripped, exempts_clones, period, until, .. } = now.breaker;
     let open = open && !now.breaker.single_rule;
     let is_stopped = open || tripped;
@@ -282,7 +282,7 @@ fn automation(now: &Overview, forms: &Forms) -> Markup {
     }
 }
 
-fn nodes(now: &Overview) -> Markup {
+fn nodes(now: &Overview) -> Html {
     html! {
         section.panel {
             h2 { "Nodes" }
@@ -292,7 +292,7 @@ fn nodes(now: &Overview) -> Markup {
     }
 }
 
-fn row(node: &NodeState, newest: u64) -> Markup {
+fn row(node: &NodeState, newest: u64) -> Html {
     html! {
         tr {
             td { strong { (node.name) } }

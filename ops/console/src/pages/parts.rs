@@ -1,13 +1,13 @@
 //! Small page components: numbers, times, and text that contains commands.
 
 use crate::time_zone::zone;
-use ops_present::output::thousands;
 use events::ids::{DeviceId, LicenseId, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::calendar::{self, DayOrMoment};
+use ops_present::output::thousands;
 use projector::view::{DeviceHistoryLine, OperationView};
 
 /// Longer names of NATS users are truncated.
@@ -31,7 +31,7 @@ pub(super) fn short_number(count: u64) -> String {
 }
 
 /// A time to the second, or `never`.
-pub(super) fn time(stamp: Timestamp) -> Markup {
+pub(super) fn time(stamp: Timestamp) -> Html {
     let exact = stamp.to_string();
     html! {
         @if stamp == Timestamp::ZERO { "never" } @else { time datetime=(exact) { (to_the_second(stamp)) } }
@@ -39,7 +39,7 @@ pub(super) fn time(stamp: Timestamp) -> Markup {
 }
 
 /// How long before `now` something was, with the exact time as a tooltip.
-pub(super) fn since(stamp: Timestamp, now: Timestamp) -> Markup {
+pub(super) fn since(stamp: Timestamp, now: Timestamp) -> Html {
     html! {
         @if stamp == Timestamp::ZERO { "never" } @else {
             time datetime=(stamp) title={ (to_the_second(stamp)) " " (zone()) } { (ago(stamp, now)) }
@@ -65,12 +65,12 @@ fn ago(stamp: Timestamp, now: Timestamp) -> String {
 }
 
 /// The state of a device, as a colored word.
-pub(super) fn standing(state: Legitimacy) -> Markup {
+pub(super) fn standing(state: Legitimacy) -> Html {
     html! { span class={ "state " (state) } { (state) } }
 }
 
 /// A shortened id, with the complete one as a tooltip.
-pub(super) fn device_link(device: DeviceId) -> Markup {
+pub(super) fn device_link(device: DeviceId) -> Html {
     let id = device.to_string();
     html! { a.id href={ "/device/" (id) } title=(id) { (shortened(&id)) } }
 }
@@ -86,7 +86,7 @@ pub(super) fn brief(text: &str) -> String {
 }
 
 /// Renders a participant: a device, a license, or the name of any other subject.
-pub(super) fn participant(who: &str) -> Markup {
+pub(super) fn participant(who: &str) -> Html {
     match (who.parse(), who.parse::<LicenseId>()) {
         (Ok(device), _) => device_link(device),
         (_, Ok(license)) => html! { a.id href={ "/license/" (license) } { (license) } },
@@ -113,7 +113,7 @@ fn capitalized(text: &str) -> String {
 }
 
 /// A link to the devices of a NATS user (source). The name of a terminal's own user contains its full ID.
-pub(super) fn source_link(source: &SourceId) -> Markup {
+pub(super) fn source_link(source: &SourceId) -> Html {
     let name = source.as_str();
     let short = name.get(..SOURCE_CHARS).filter(|_| name.len() > SOURCE_CHARS + 1);
     html! {
@@ -127,7 +127,7 @@ pub(super) fn words(name: &str) -> String {
 }
 
 /// Formats text in which backticks mark code or the name of an automated step, and which may contain RFC 3339 times.
-pub(super) fn prose(text: &str) -> Markup {
+pub(super) fn prose(text: &str) -> Html {
     let is_step = |part: &str| OperationKind::ALL.iter().any(|step| step.as_str() == part);
     html! {
         @for (at, part) in text.split('`').enumerate() {
@@ -139,12 +139,12 @@ pub(super) fn prose(text: &str) -> Markup {
 }
 
 /// A history line without IDs, log indices and epochs. The full line is shown as a tooltip.
-pub(super) fn history_text(line: &DeviceHistoryLine) -> Markup {
+pub(super) fn history_text(line: &DeviceHistoryLine) -> Html {
     html! { @match &line.summary { Some(summary) => span title=(line.what) { (with_times(summary)) }, None => (with_times(&line.what)) } }
 }
 
 /// Who or what issued a command.
-pub(super) fn cause(cause: &Cause) -> Markup {
+pub(super) fn cause(cause: &Cause) -> Html {
     html! {
         @match cause {
             Cause::Flag(flag) => { "automation, for " a href={ "/flag/" (flag) } { "a flag" } }
@@ -174,16 +174,16 @@ pub(super) fn refusal(reason: &str) -> &str {
 
 /// Formats `2026-11-22T14:34:00.123Z` as `2026-11-22 14:34:00`, without a line break. Use this for text that may
 /// contain user input, where backticks have no special meaning.
-pub(super) fn with_times(text: &str) -> Markup {
+pub(super) fn with_times(text: &str) -> Html {
     replace_times(text, time)
 }
 
 /// As [`with_times`], but shows only the days.
-pub(super) fn with_days(text: &str) -> Markup {
+pub(super) fn with_days(text: &str) -> Html {
     replace_times(text, day)
 }
 
-fn replace_times(text: &str, show: fn(Timestamp) -> Markup) -> Markup {
+fn replace_times(text: &str, show: fn(Timestamp) -> Html) -> Html {
     html! {
         @for (at, word) in text.split(' ').enumerate() {
             @if at > 0 { " " }
@@ -200,19 +200,19 @@ fn split_time(word: &str) -> Option<(Timestamp, &str)> {
 }
 
 /// As `prose`, formatted as a complete sentence.
-pub(super) fn sentence(text: &str) -> Markup {
+pub(super) fn sentence(text: &str) -> Html {
     let end = if text.ends_with(['.', '!', '?']) { "" } else { "." };
     html! { (prose(&capitalized(text))) (end) }
 }
 
 /// The day of a time, with the exact time as a tooltip; `never` for zero.
-pub(super) fn day(stamp: Timestamp) -> Markup {
+pub(super) fn day(stamp: Timestamp) -> Html {
     let exact = to_the_second(stamp);
     html! { @if stamp == Timestamp::ZERO { "never" } @else { time datetime=(stamp) title={ (exact) " " (zone()) } { (exact.get(..10).unwrap_or(&exact)) } } }
 }
 
 /// A table of a list. A header may end with the classes of its column: `Flags.number.minor`.
-pub(super) fn table(heads: &[&str], rows: impl Iterator<Item = Markup>) -> Markup {
+pub(super) fn table(heads: &[&str], rows: impl Iterator<Item = Html>) -> Html {
     let heads = heads.iter().map(|head| match head.split_once('.') {
         Some((name, classes)) => html! { th class=(classes.replace('.', " ")) { (name) } },
         None => html! { th { (head) } },
@@ -221,15 +221,12 @@ pub(super) fn table(heads: &[&str], rows: impl Iterator<Item = Markup>) -> Marku
 }
 
 /// Whether the device carried out a command.
-pub(super) fn settlement(order: &OperationView) -> Markup {
+pub(super) fn settlement(order: &OperationView) -> Html {
     html! { @match order.settled { Some(settled) => span.state { (settled.settlement) }, None => span.state.suspect { "pending" } } }
 }
 
 /// A path with a query, whose values are encoded here.
-pub(crate) fn address<'a>(
-    path: &str,
-    query: impl IntoIterator<Item = (&'a str, &'a str)>,
-) -> String {
+pub(crate) fn address<'a>(path: &str, query: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     format!("{path}?{}", form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish())
 }
 

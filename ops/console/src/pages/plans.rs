@@ -5,12 +5,12 @@ use super::parts::table;
 use super::{Page, page};
 use crate::Shared;
 use axum::extract::State;
+use maud::{Html, html};
+use nodes_api::endpoints;
+use nodes_api::roles::Right;
 use ops_present::times::in_words;
 use ops_present::views::ledger::grace_text;
 use ops_present::views::sales::entitlements_text;
-use maud::{Markup, html};
-use nodes_api::endpoints;
-use nodes_api::roles::Right;
 use projector::view::PlanView;
 
 pub(crate) async fn show(State(console): Shared) -> Page {
@@ -31,7 +31,7 @@ pub(crate) async fn show(State(console): Shared) -> Page {
     Ok(page(&console, "/customers", "Plans", &main))
 }
 
-fn row(plan: &PlanView) -> Markup {
+fn row(plan: &PlanView) -> Html {
     html! {
         tr {
             td { strong { bdi { (plan.name) } } }
@@ -42,7 +42,7 @@ fn row(plan: &PlanView) -> Markup {
     }
 }
 
-fn form(fields: Fields) -> Markup {
+fn form(fields: Fields) -> Html {
     let contents = html! {
         (fields.text("Name", "name", "such as family", true))
         (fields.text("Entitlements, separated by commas", "entitlements", "such as tv, kids", false))

@@ -2,14 +2,14 @@
 
 use super::parts::{sentence, time, words};
 use super::rule_titles::RuleTitles;
-use ops_present::output::{joined, thousands};
 use events::vocabulary::shared::FlagKind;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::Policies;
+use ops_present::output::{joined, thousands};
 use projector::policy::Policy;
 use projector::scenario::default_title;
 
-pub(super) fn policies(policies: &Policies, titles: &RuleTitles) -> Markup {
+pub(super) fn policies(policies: &Policies, titles: &RuleTitles) -> Html {
     html! {
         section.panel #policies {
             h2 { "Policies" }

@@ -6,11 +6,13 @@ use super::rule_titles::RuleTitles;
 use super::{Page, page};
 use crate::Shared;
 use axum::extract::{Query, State};
-use ops_present::output::thousands;
-use ops_present::views::month_report::{COLUMNS, FIGURES, Figure, median_to_decision, name_of, shown, tables};
-use ops_present::views::series::{DAY_MILLIS, Part, Series};
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{Month, ReportQuery, endpoints};
+use ops_present::output::thousands;
+use ops_present::views::month_report::{
+    COLUMNS, FIGURES, Figure, median_to_decision, name_of, shown, tables,
+};
+use ops_present::views::series::{DAY_MILLIS, Part, Series};
 use projector::view::{FindingCounts, MonthReport, ReportRow};
 use serde::Deserialize;
 
@@ -40,10 +42,7 @@ pub(crate) struct WhichMonth {
     month: String,
 }
 
-pub(crate) async fn show(
-    State(console): Shared,
-    Query(WhichMonth { month }): Query<WhichMonth>,
-) -> Page {
+pub(crate) async fn show(State(console): Shared, Query(WhichMonth { month }): Query<WhichMonth>) -> Page {
     let month = if month.trim().is_empty() { "this".to_owned() } else { month };
     let mut report =
         console.api.get(endpoints::MONTH_REPORT.with(&ReportQuery { month: Some(month) })).await?;
@@ -54,7 +53,7 @@ pub(crate) async fn show(
     Ok(page(&console, "/report", &format!("Report {}", report.month), &screen(&report)))
 }
 
-fn screen(report: &MonthReport) -> Markup {
+fn screen(report: &MonthReport) -> Html {
     let (month, this) = (Month::of(report.starts_at), Month::of(report.made_at));
     let link = |to: Month| html! { a.button.plain href=(address("/report", [("month", to.to_string().as_str())])) { (to.name()) } };
     let (total, before) = (&report.total, &report.before);
@@ -102,7 +101,7 @@ fn series(report: &MonthReport, title: &'static str, unit: &'static str, parts: 
     Series { title, unit, latest: "", began: report.starts_at, step: DAY_MILLIS, values, parts }
 }
 
-fn breakdown(noun: &str, rows: &[ReportRow], month: Month) -> Markup {
+fn breakdown(noun: &str, rows: &[ReportRow], month: Month) -> Html {
     let most = shown(rows).map(|row| row.total.found).max().unwrap_or_default();
     let numbers = ["raised", month.before().name()].into_iter().chain(COLUMNS.map(|(name, _)| name));
     let heads: Vec<_> = [noun.to_owned(), ".minor".to_owned()]

@@ -7,14 +7,14 @@ use super::parts::{since, table, time, words};
 use super::rollouts::{progress, standing, steer};
 use super::{Page, page};
 use crate::Shared;
-use ops_present::rollouts::windows::windows_text;
-use ops_present::rollouts::{last_words, obstacle};
 use axum::extract::{Path, Query, State};
-use ops_present::output::{name_of, thousands};
 use events::ids::RolloutId;
 use events::time::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{AskUpdateDevices, Cursor, UpdateDevices, endpoints};
+use ops_present::output::{name_of, thousands};
+use ops_present::rollouts::windows::windows_text;
+use ops_present::rollouts::{last_words, obstacle};
 use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutView};
 use serde::Deserialize;
 
@@ -61,7 +61,7 @@ fn screen(
     labels: &Labels,
     state: Option<RolloutDeviceState>,
     now: Timestamp,
-) -> Markup {
+) -> Html {
     html! {
         div.live data-live="" {
             div.title { h1 { "Firmware " (view.firmware) } (standing(view)) code.whole { (view.rollout) } }
@@ -93,7 +93,7 @@ pub(super) fn named(state: RolloutDeviceState) -> &'static str {
     }
 }
 
-fn row(device: &RolloutDeviceView, labels: &Labels, now: Timestamp) -> Markup {
+fn row(device: &RolloutDeviceView, labels: &Labels, now: Timestamp) -> Html {
     let class = match device.state {
         RolloutDeviceState::Installed => "state legitimate",
         RolloutDeviceState::Failed => "state restricted",
@@ -111,13 +111,13 @@ fn row(device: &RolloutDeviceView, labels: &Labels, now: Timestamp) -> Markup {
     }
 }
 
-fn more(view: &RolloutView, state: Option<RolloutDeviceState>, after: &str) -> Markup {
+fn more(view: &RolloutView, state: Option<RolloutDeviceState>, after: &str) -> Html {
     let mut query = form_urlencoded::Serializer::new(String::new());
     query.extend_pairs(state.map(|state| ("state", name_of(&state)))).append_pair("after", after);
     html! { p.more { a.button.plain href={ "/rollouts/" (view.rollout) "?" (query.finish()) } { "More devices" } } }
 }
 
-fn plan(view: &RolloutView) -> Markup {
+fn plan(view: &RolloutView) -> Html {
     let rules = &view.rules;
     html! {
         section.panel {

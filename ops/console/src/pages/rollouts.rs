@@ -6,15 +6,15 @@ use super::new_rollout::new_rollout;
 use super::parts::{cause, since, table, time, words};
 use super::{Page, page};
 use crate::Shared;
-use ops_present::rollouts::phases::percent;
-use ops_present::rollouts::{failures, held_back, obstacles, pending, waiting_canaries};
 use axum::extract::State;
-use ops_present::listing::pages;
-use ops_present::output::thousands;
 use events::time::Timestamp;
 use events::vocabulary::update::RolloutPhase;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{GroupQuery, OperationPage, OperationQuery, endpoints};
+use ops_present::listing::pages;
+use ops_present::output::thousands;
+use ops_present::rollouts::phases::percent;
+use ops_present::rollouts::{failures, held_back, obstacles, pending, waiting_canaries};
 use projector::view::{RolloutEnding, RolloutStatus, RolloutView};
 
 /// How many open commands are shown.
@@ -61,7 +61,7 @@ pub(crate) async fn show(State(console): Shared) -> Page {
     Ok(page(&console, "/rollouts", "Rollouts", &main))
 }
 
-pub(super) fn standing(update: &RolloutView) -> Markup {
+pub(super) fn standing(update: &RolloutView) -> Html {
     html! {
         @match update.standing {
             RolloutStatus::Running | RolloutStatus::Ended(RolloutEnding::Expired) if update.complete => span.state.legitimate { "complete" },
@@ -77,7 +77,7 @@ pub(super) fn standing(update: &RolloutView) -> Markup {
 }
 
 /// The phases, and the results of the devices with the offer.
-pub(super) fn progress(update: &RolloutView) -> Markup {
+pub(super) fn progress(update: &RolloutView) -> Html {
     let (failed, pending) = (failures(update), pending(update));
     let first = update.plan.as_ref().and_then(|plan| plan.first.as_ref());
     let link = |state: &str, words: &str, count: u32| {
@@ -124,7 +124,7 @@ fn lasts(phase: &RolloutPhase) -> String {
 }
 
 /// The possible actions. None needs a new signature.
-pub(super) fn steer(forms: &Forms, update: &RolloutView) -> Markup {
+pub(super) fn steer(forms: &Forms, update: &RolloutView) -> Html {
     let has_failed = failures(update) > 0;
     let is_last = usize::from(update.phase) >= update.rules.phases.len();
     let retry = has_failed.then_some(("retry", "Retry failed devices"));
@@ -157,7 +157,7 @@ pub(super) fn steer(forms: &Forms, update: &RolloutView) -> Markup {
     }
 }
 
-fn over(ended: &[&RolloutView], now: Timestamp) -> Markup {
+fn over(ended: &[&RolloutView], now: Timestamp) -> Html {
     html! {
         section.panel {
             h2 { "Ended" }
@@ -176,7 +176,7 @@ fn over(ended: &[&RolloutView], now: Timestamp) -> Markup {
     }
 }
 
-fn unsettled(orders: &OperationPage, labels: &Labels, now: Timestamp) -> Markup {
+fn unsettled(orders: &OperationPage, labels: &Labels, now: Timestamp) -> Html {
     html! {
         section.panel {
             h2 { "Commands that devices have not acknowledged" }

@@ -1,8 +1,8 @@
 //! The titles and summaries under which pages show rules.
 
-use ops_present::views::scenarios::in_force;
 use nodes_api::ScenariosInForce;
 use nodes_client::Api;
+use ops_present::views::scenarios::in_force;
 use projector::scenario::{default_summary, default_title};
 use std::collections::BTreeMap;
 

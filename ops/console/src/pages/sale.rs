@@ -13,16 +13,16 @@ use crate::{Console, Shared};
 use anyhow::{Context as _, Result};
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
-use ops_present::output::{Column, counted, thousands};
-use ops_present::views::sales::{Sale, code_status, entitlements_text, kind_text, sold_term};
-use ops_present::views::search::{reason_text, search};
 use events::ids::{CodeBatchId, LicenseId};
 use events::time::Timestamp;
 use events::vocabulary::license::Plan;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::roles::Right;
 use nodes_api::{BatchPage, CodeFate, Cursor, PageQuery, SalePage, SaleQuery, SoldCode, endpoints};
 use nodes_client::Api;
+use ops_present::output::{Column, counted, thousands};
+use ops_present::views::sales::{Sale, code_status, entitlements_text, kind_text, sold_term};
+use ops_present::views::search::{reason_text, search};
 use projector::view::{CodeKind, LicenseState, LicenseView};
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -130,7 +130,7 @@ pub(crate) async fn batch(
     Ok(page(&console, "/customers", "Batch", &main))
 }
 
-pub(super) fn plan_with_term(kind: CodeKind, plan: &Plan) -> Markup {
+pub(super) fn plan_with_term(kind: CodeKind, plan: &Plan) -> Html {
     html! { bdi { (plan.name) } @if let Some(term) = sold_term(kind, plan) { ", " (term) } }
 }
 
@@ -141,7 +141,7 @@ async fn list(
     (kind, id): (&str, &str),
     codes: &[SoldCode],
     (next, is_whole): (Option<Cursor>, bool),
-) -> Markup {
+) -> Html {
     let (may_change, fields) = (forms.may(endpoints::CHANGE_LICENSES.right()), forms.fields("selection"));
     let plans = if may_change { sold_plans(&console.api).await } else { Vec::new() };
     let rows = codes.iter().map(|code| {
@@ -174,7 +174,7 @@ async fn list(
     }
 }
 
-pub(super) fn action_fields(forms: &Forms, plans: &[Plan], has_codes: bool) -> Markup {
+pub(super) fn action_fields(forms: &Forms, plans: &[Plan], has_codes: bool) -> Html {
     let fields = forms.fields("selection");
     html! {
         label { "Action"
@@ -193,7 +193,7 @@ pub(super) fn action_fields(forms: &Forms, plans: &[Plan], has_codes: bool) -> M
     }
 }
 
-fn cells(code: &SoldCode) -> Markup {
+fn cells(code: &SoldCode) -> Html {
     let short_id: String = code.license.to_string().chars().take(12).collect();
     html! {
         td {

@@ -8,12 +8,12 @@ use super::{Page, PageError, page};
 use crate::Shared;
 use axum::extract::{Query, State};
 use axum::response::Response;
+use maud::{Html, html};
+use nodes_api::{BatchQuery, Cursor, endpoints};
+use nodes_client::exit::catch_refusal;
 use ops_present::listing::pages;
 use ops_present::output::{Column, thousands};
 use ops_present::views::sales::{kind_text, quotas_text};
-use maud::{Markup, html};
-use nodes_api::{BatchQuery, Cursor, endpoints};
-use nodes_client::exit::catch_refusal;
 use projector::names::same;
 use projector::view::{CodeBatchView, CodeKind, ResellerView};
 use serde::Deserialize;
@@ -108,11 +108,11 @@ pub(crate) async fn show(State(console): Shared, Query(selection): Query<Selecti
 }
 
 /// Issued, used, void and unused.
-fn counts([issued, used, void, unused]: [u64; 4]) -> Markup {
+fn counts([issued, used, void, unused]: [u64; 4]) -> Html {
     html! { td.number { (thousands(issued)) } td.number { (thousands(used)) } td.number.minor { (thousands(void)) } td.number { (thousands(unused)) } }
 }
 
-fn reseller_row(one: &ResellerView) -> Markup {
+fn reseller_row(one: &ResellerView) -> Html {
     html! {
         tr {
             td { strong { (reseller_link(&one.reseller)) } }
@@ -123,7 +123,7 @@ fn reseller_row(one: &ResellerView) -> Markup {
     }
 }
 
-fn batch_row(batch: &CodeBatchView, serial: Option<u32>) -> Markup {
+fn batch_row(batch: &CodeBatchView, serial: Option<u32>) -> Html {
     html! {
         tr {
             td { a.id href={ "/batch/" (batch.batch) @if let Some(serial) = serial { "?serial=" (serial) } } { (batch.batch) } }

@@ -9,21 +9,21 @@ use super::rule_titles::RuleTitles;
 use super::{Page, page};
 use crate::form::Form;
 use crate::{Console, Shared};
-use ops_present::honest_fleet::HonestFleet;
 use axum::body::Bytes;
 use axum::extract::State;
+use events::ids::LogIndex;
+use events::vocabulary::shared::FlagKind;
+use maud::{Html, html};
+use nodes_api::{RefusalCode, ScenarioStanding, ScenariosInForce, TryScenarios, endpoints};
+use nodes_client::exit::refusal_of;
+use ops_present::honest_fleet::HonestFleet;
 use ops_present::output::thousands;
 use ops_present::views::scenarios::gaps;
 use ops_present::views::scenarios::{adopted_at, in_force, shown_status, steps_in_words, why_inactive};
 use ops_present::views::series::flags_of;
-use events::ids::LogIndex;
-use events::vocabulary::shared::FlagKind;
-use maud::{Markup, html};
-use nodes_api::{RefusalCode, ScenarioStanding, ScenariosInForce, TryScenarios, endpoints};
-use nodes_client::exit::refusal_of;
+use ops_simulation::Rules;
 use projector::scenario::{BackTestReport, ScenarioSet, default_title, shipped};
 use projector::view::{AllowanceView, Charts, FlagSubject};
-use ops_simulation::Rules;
 
 /// The number of days in the chart. Without adopted scenarios, flags are counted over the same time.
 const DAYS: usize = 30;
@@ -36,7 +36,7 @@ struct Draft<'a> {
     since: Option<LogIndex>,
     report: Result<BackTestReport, TestFailure>,
     /// The set's effect on the simulated legitimate fleet; `None` if the set cannot be parsed.
-    honest_fleet: Option<Markup>,
+    honest_fleet: Option<Html>,
 }
 
 /// Why there is no result.
@@ -101,7 +101,7 @@ async fn on_honest_fleet(
     console: &Console,
     known: &ScenariosInForce,
     scenarios: ScenarioSet,
-) -> anyhow::Result<Markup> {
+) -> anyhow::Result<Html> {
     let before = ScenarioSet::read_adopted(known.adopted.as_ref().map_or("", |adopted| &adopted.text))?;
     let policies = console.api.get(endpoints::POLICIES).await?.adopted.map(|adopted| adopted.text);
     let fleet = HonestFleet::judged_by(Rules { scenarios: scenarios.clone(), policies }).await?;
@@ -116,7 +116,7 @@ async fn on_honest_fleet(
     })
 }
 
-fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Markup {
+fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Option<&Draft<'_>>) -> Html {
     let adopted = known.adopted.as_ref();
     let fields = forms.may(endpoints::ADOPT_SCENARIOS.right()).then(|| forms.fields("adopt"));
     let of_scenarios = known.scenarios.iter().map(|scenario| (scenario, shown_status(scenario)));
@@ -172,7 +172,7 @@ fn row(
     known: &ScenariosInForce,
     titles: &RuleTitles,
     charts: &Charts,
-) -> Markup {
+) -> Html {
     // Charts count by kind, so one describes a rule only if no other rule has raised that kind.
     let of_kind = known
         .scenarios
@@ -200,7 +200,7 @@ fn row(
     }
 }
 
-fn drawn(kind: &str, charts: &Charts) -> Markup {
+fn drawn(kind: &str, charts: &Charts) -> Html {
     let all = flags_of(charts, kind);
     let newest = &all[all.len().saturating_sub(DAYS)..];
     let mut values = vec![0; DAYS - newest.len()];
@@ -210,7 +210,7 @@ fn drawn(kind: &str, charts: &Charts) -> Markup {
 }
 
 /// The result of the test, and the button that adopts the same text.
-fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, since: LogIndex) -> Markup {
+fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, since: LogIndex) -> Html {
     let tested = ScenarioSet::read_adopted(&projector::with_released_names(text)).unwrap_or_default();
     let title = |rule: &str| tested.get(rule).map_or_else(|| default_title(rule), |rule| rule.shown_title());
     let findings = |head: &str, count: u32, findings: Vec<(&str, &FlagSubject)>| {
@@ -238,7 +238,7 @@ fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, sinc
 }
 
 /// `fields` is `None` if the user may test but not adopt.
-fn adoption(fields: Option<Fields>, text: &str, since: LogIndex, button: &str) -> Markup {
+fn adoption(fields: Option<Fields>, text: &str, since: LogIndex, button: &str) -> Html {
     let Some(fields) = fields else {
         return html! { p.quiet { "An analyst or an operator can adopt these rules." } };
     };
@@ -251,7 +251,7 @@ fn adoption(fields: Option<Fields>, text: &str, since: LogIndex, button: &str) -
     }
 }
 
-fn left_alone(allowed: &[AllowanceView]) -> Markup {
+fn left_alone(allowed: &[AllowanceView]) -> Html {
     html! {
         @if !allowed.is_empty() {
             section.panel {
@@ -263,7 +263,7 @@ fn left_alone(allowed: &[AllowanceView]) -> Markup {
 }
 
 /// Before the first adoption only the built-in detection works.
-fn built_in(charts: &Charts) -> Markup {
+fn built_in(charts: &Charts) -> Html {
     let kinds = FlagKind::ALL.iter().map(|kind| kind.as_str());
     let hits = kinds.map(|kind| (kind, flags_of(charts, kind).iter().rev().take(DAYS).sum::<u64>()));
     let hits: Vec<_> = hits.filter(|(_, count)| *count > 0).collect();

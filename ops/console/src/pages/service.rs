@@ -1,14 +1,14 @@
 //! Shows whether a device is allowed service, based on the API's structured `service` field.
 
 use super::parts::standing;
-use ops_present::views::search::service_text;
 use events::ids::Epoch;
 use events::vocabulary::shared::Legitimacy;
-use maud::{Markup, html};
+use maud::{Html, html};
+use ops_present::views::search::service_text;
 use projector::view::{CustomerAction, DeviceSummary, PLAYS, Service, ServiceReason};
 
 /// Green only if the device is allowed service. Its legitimacy is shown too if that adds information.
-pub(super) fn status(legitimacy: Legitimacy, service: Option<&Service>) -> Markup {
+pub(super) fn status(legitimacy: Legitimacy, service: Option<&Service>) -> Html {
     let Some(service) = service else { return standing(legitimacy) };
     html! {
         (badge(service.reason, &service_text(Some(service))))
@@ -17,7 +17,7 @@ pub(super) fn status(legitimacy: Legitimacy, service: Option<&Service>) -> Marku
 }
 
 /// A device that has been given a license is not green until it has fetched it.
-pub(super) fn device_status(device: &DeviceSummary) -> Markup {
+pub(super) fn device_status(device: &DeviceSummary) -> Html {
     match &device.service {
         Some(service) if service.may_play && device.epoch == Epoch::NONE && device.pending.is_empty() => {
             html! { span.state data-service=(PLAYS) { "not connected yet" } }
@@ -26,7 +26,7 @@ pub(super) fn device_status(device: &DeviceSummary) -> Markup {
     }
 }
 
-pub(super) fn badge(reason: Option<ServiceReason>, text: &str) -> Markup {
+pub(super) fn badge(reason: Option<ServiceReason>, text: &str) -> Html {
     let colour = match reason {
         None => "legitimate",
         Some(ServiceReason::NoLicense) => "provisioned",
@@ -37,7 +37,7 @@ pub(super) fn badge(reason: Option<ServiceReason>, text: &str) -> Markup {
 }
 
 /// The customer's next step, as the terminal gets it.
-pub(super) fn customer_view(service: &Service) -> Markup {
+pub(super) fn customer_view(service: &Service) -> Html {
     let Some(action) = service.action else { return html! {} };
     let advice = match action {
         CustomerAction::EnterCode => "enter an activation code",

@@ -6,11 +6,11 @@
 use super::chart::recent_chart;
 use super::parts::{address, words};
 use super::service::badge;
+use maud::{Html, html};
 use ops_present::output::{counted, thousands};
 use ops_present::views::authorizers::is_shadow;
 use ops_present::views::overview::Overview;
 use ops_present::views::series;
-use maud::{Markup, html};
 use projector::view::{PLAYS, ServiceReason};
 
 pub(super) fn headline(now: &Overview) -> String {
@@ -26,11 +26,11 @@ pub(super) fn headline(now: &Overview) -> String {
     }
 }
 
-pub(super) fn panels(now: &Overview) -> Markup {
+pub(super) fn panels(now: &Overview) -> Html {
     html! { section.service aria-label="Service" { (requests(now)) (devices(now)) } }
 }
 
-fn requests(now: &Overview) -> Markup {
+fn requests(now: &Overview) -> Html {
     if !now.recent_requests.is_empty() {
         return html! {
             div #requests {
@@ -54,11 +54,11 @@ fn requests(now: &Overview) -> Markup {
     }
 }
 
-fn devices(now: &Overview) -> Markup {
+fn devices(now: &Overview) -> Html {
     let counts = &now.charts.service;
     let mut without: Vec<_> = counts.iter().filter(|(reason, _)| *reason != PLAYS).collect();
     without.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
-    let row = |name: Markup, list: &str, count: u32| {
+    let row = |name: Html, list: &str, count: u32| {
         html! { tr { th scope="row" { (name) } td.number { a href=(list) { (thousands(count)) } } } }
     };
     html! {

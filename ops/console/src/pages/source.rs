@@ -6,7 +6,7 @@ use super::parts::{cause, since, time, times};
 use crate::Console;
 use events::ids::SourceId;
 use events::time::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{BanQuery, FlagQuery, endpoints};
 use projector::view::FlagView;
 
@@ -18,7 +18,7 @@ const LASTS: [(&str, &str); 4] =
     [("3600", "for an hour"), ("86400", "for a day"), ("604800", "for a week"), ("", "indefinitely")];
 
 /// Renders nothing unless the list is filtered to one source in one region.
-pub(super) async fn source(console: &Console, name: Option<&str>, now: Timestamp) -> Markup {
+pub(super) async fn source(console: &Console, name: Option<&str>, now: Timestamp) -> Html {
     let Some(source) = name.and_then(|name| name.parse::<SourceId>().ok()).filter(|id| id.region().is_some())
     else {
         return html! {};
@@ -62,7 +62,7 @@ pub(super) async fn source(console: &Console, name: Option<&str>, now: Timestamp
 }
 
 /// The open flags that might justify a ban.
-fn accused(flags: &[FlagView], now: Timestamp) -> Markup {
+fn accused(flags: &[FlagView], now: Timestamp) -> Html {
     html! {
         @if !flags.is_empty() {
             ul.plainlist {

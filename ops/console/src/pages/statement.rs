@@ -9,12 +9,12 @@ use crate::time_zone::zone;
 use anyhow::anyhow;
 use axum::extract::{Query, State};
 use axum::response::Response;
+use events::time::Timestamp;
+use maud::{Html, html};
+use nodes_api::{BatchQuery, endpoints};
 use ops_present::listing::pages;
 use ops_present::times::{self, TimeRole};
 use ops_present::views::sales::Sale;
-use events::time::Timestamp;
-use maud::{Markup, html};
-use nodes_api::{BatchQuery, endpoints};
 use serde::Deserialize;
 
 /// Each batch costs at least one request.
@@ -27,7 +27,7 @@ pub(crate) struct Request {
     until: String,
 }
 
-pub(super) fn form(reseller: &str) -> Markup {
+pub(super) fn form(reseller: &str) -> Html {
     html! {
         form.filter method="get" action="/statement.csv" aria-label="Statement" {
             (hidden("reseller", reseller))

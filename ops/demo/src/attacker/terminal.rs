@@ -9,15 +9,6 @@ use crate::factory::BurnedTerminal;
 use anyhow::{Context as _, Result, ensure};
 use edge_agent::machine::boot_check;
 use edge_agent::shell::callout_login::CalloutLogin;
-use protocol::envelope::heartbeat::HeartbeatHead;
-use protocol::envelope::resume::ResumeHead;
-use protocol::envelope::session::EpochBinding;
-use protocol::envelope::ticket::encode_hello;
-use protocol::envelope::{
-    ActivationBody, Answer, ExporterSecret, HeartbeatStatus, RequestDigest, ResumeBody, ResumptionSecret,
-    SessionKeys, SuiteSet, Ticket, VerdictBody, after_activation, after_resume, open_activation_answer,
-    open_resume_answer, seal_activation, seal_resume,
-};
 use events::identity::key::DeviceSeed;
 use events::identity::lot::LotFirmware;
 use events::ids::{BootId, DeviceId, Epoch, LogIndex, RecordDigest, Sequence};
@@ -28,6 +19,15 @@ use events::vocabulary::provisioning::ComponentDigest;
 use events::vocabulary::rejection::RejectionReason;
 use nodes::bus::subject::UpKind;
 use platform::entropy::{Entropy, EntropyRng, OsEntropy};
+use protocol::envelope::heartbeat::HeartbeatHead;
+use protocol::envelope::resume::ResumeHead;
+use protocol::envelope::session::EpochBinding;
+use protocol::envelope::ticket::encode_hello;
+use protocol::envelope::{
+    ActivationBody, Answer, ExporterSecret, HeartbeatStatus, RequestDigest, ResumeBody, ResumptionSecret,
+    SessionKeys, SuiteSet, Ticket, VerdictBody, after_activation, after_resume, open_activation_answer,
+    open_resume_answer, seal_activation, seal_resume,
+};
 
 /// The data that the attacker has extracted. Cloning this value makes a complete copy of the terminal.
 #[derive(Clone)]

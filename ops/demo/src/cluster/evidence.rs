@@ -3,11 +3,11 @@
 use crate::cluster::members::DevCluster;
 use crate::cluster::tap::HeartbeatName;
 use anyhow::{Context as _, Result};
-use ops_replay::{Span, open_replay, read_keyring};
 use events::batch::access;
 use events::ids::{LogIndex, NodeId, Sequence, Slot};
 use events::vocabulary::Event;
 use nodes_api::Status;
+use ops_replay::{Span, open_replay, read_keyring};
 use projector::{HeartbeatStatus, Outcome, Projector, StateDigest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

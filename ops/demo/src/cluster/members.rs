@@ -7,13 +7,13 @@ use crate::cluster::nats::User;
 use crate::ports;
 use crate::wait;
 use anyhow::{Context as _, Result, bail};
-use ops_install::cluster::regions::Regions;
-use ops_install::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};
 use events::ids::NodeId;
 use nodes_api::{Role, Status, endpoints};
 use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_client::files::{read_text, write_secret};
+use ops_install::cluster::regions::Regions;
+use ops_install::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init};
 use platform::entropy::OsEntropy;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -51,7 +51,7 @@ impl std::ops::DerefMut for DevCluster {
 
 impl DevCluster {
     /// Writes the cluster's files and starts nothing.
-    pub(crate) fn lay_out(
+    pub fn lay_out(
         plan: &LocalPlan<'_>,
         nats_url: String,
         nats_user: &User,

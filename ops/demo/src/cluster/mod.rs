@@ -18,7 +18,6 @@ pub mod tap;
 
 use crate::ports;
 use anyhow::{Context as _, Result};
-use ops_replay::read_keyring;
 use events::ids::RegionName;
 use events::keyring::{CalloutSecret, ClusterPublic, Keyring};
 use members::DevCluster;
@@ -27,6 +26,7 @@ use nodes::auth_callout::{CalloutPublicKeys, SourcePasswords, SpeaksFor};
 use nodes::config::NodeConfig;
 use nodes::node::{Node, NodeDeps};
 use nodes_client::files::read_text;
+use ops_replay::read_keyring;
 use platform::clock::Clock;
 use std::path::Path;
 use std::sync::Arc;

@@ -3,11 +3,11 @@
 use crate::factory::BurnedLot;
 use crate::wait;
 use anyhow::{Context as _, Result, ensure};
-use ops_present::exit_code::code_of;
-use ops_present::uploads::{import_manifest, register_codes};
 use events::vocabulary::license::Plan;
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, coded, in_words};
+use ops_present::exit_code::code_of;
+use ops_present::uploads::{import_manifest, register_codes};
 use platform::entropy::{EntropyRng, OsEntropy};
 use provisioning::codes::{IssuedCodes, SaleTerms};
 use std::path::Path;

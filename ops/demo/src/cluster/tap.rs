@@ -4,10 +4,10 @@
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use protocol::envelope::{Header, HeartbeatStatus, MessageKind};
 use events::ids::{DeviceId, Epoch, Sequence};
 use futures::StreamExt;
 use parking_lot::Mutex;
+use protocol::envelope::{Header, HeartbeatStatus, MessageKind};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 

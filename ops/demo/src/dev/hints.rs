@@ -4,8 +4,8 @@
 use super::stage::Stage;
 use crate::programs::{Programs, on_path};
 use anyhow::{Context as _, Result};
-use ops_present::output::shell_word;
 use events::ids::DeviceId;
+use ops_present::output::shell_word;
 use std::path::Path;
 
 /// `site` is the URL of the demo service, and `cloned` the device that `--demo` clones.

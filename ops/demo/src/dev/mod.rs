@@ -62,7 +62,8 @@ impl DevPlan {
     fn prepare_dir(&self) -> Result<PathBuf> {
         let dir = self.dir.clone().unwrap_or_else(|| {
             // Colons are impractical in paths, so the time has none.
-            PathBuf::from(".dev").join(ops_present::times::now().to_string().replace(':', "").replace('.', "-"))
+            PathBuf::from(".dev")
+                .join(ops_present::times::now().to_string().replace(':', "").replace('.', "-"))
         });
         if dir.exists() {
             anyhow::bail!(

@@ -6,9 +6,9 @@ use crate::agents::ReportedEvent;
 use crate::fleet::Counters;
 use crate::wait;
 use anyhow::{Context as _, Result, bail};
-use ops_present::output::counted;
 use events::vocabulary::shared::Legitimacy;
 use nodes_api::Status;
+use ops_present::output::counted;
 use std::time::{Duration, Instant};
 
 /// How long `muster dev` waits without progress.

@@ -2,9 +2,7 @@
 
 use super::{OPERATOR, REASON};
 use anyhow::Result;
-use ops_present::times::{DAY_MILLIS, now};
 use events::ids::{DeviceId, LotId, RolloutId};
-use protocol::update::{Offer, UpdateKey, UpdateScope};
 use events::vocabulary::update::{RolloutPhase, RolloutRules};
 use nodes_api::billing::{DefinePlan, RecordPayment, SelectPlan, SetCustomer};
 use nodes_api::{
@@ -12,7 +10,9 @@ use nodes_api::{
     SetReferences, endpoints,
 };
 use nodes_client::Api;
+use ops_present::times::{DAY_MILLIS, now};
 use platform::entropy::{EntropyRng, OsEntropy};
+use protocol::update::{Offer, UpdateKey, UpdateScope};
 
 const CODES_PER_ORDER: usize = 4;
 /// The plan of the development cluster's activation codes.

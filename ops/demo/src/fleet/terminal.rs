@@ -3,7 +3,6 @@
 use super::FleetOptions;
 use super::report::TerminalReport;
 use super::wire::FleetError;
-use ops_present::components::{SLOT_BYTES, read_fingerprint};
 use edge_agent::machine::{
     AgentEvent, BootCheck, Command, HandedLicense, Now, RequestId, Transmit, TransmitKind, boot_check,
 };
@@ -15,6 +14,7 @@ use events::ids::{AppName, DeviceId, Epoch, RecordDigest};
 use events::license::proof::NONCE_BYTES;
 use events::license::{ActivationCode, LicenseRefusal};
 use events::vocabulary::shared::{ComponentKind, Legitimacy};
+use ops_present::components::{SLOT_BYTES, read_fingerprint};
 use ops_simulation::AgentDriver;
 use std::path::{Path, PathBuf};
 use std::time::Instant;

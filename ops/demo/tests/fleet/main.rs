@@ -11,13 +11,13 @@ mod support;
 use bus::Bus;
 use edge_agent::machine::Settings;
 use events::ids::DeviceId;
+use ops_demo::fleet::{Counters, FleetConnection, FleetOptions, FleetReport, TerminalSpec, run};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use support::factory::{Factory, component};
 use support::rng::SeededRng;
-use ops_demo::fleet::{Counters, FleetConnection, FleetOptions, FleetReport, TerminalSpec, run};
 
 struct Crowd {
     bus: Bus,

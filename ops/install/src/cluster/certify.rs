@@ -3,17 +3,16 @@
 use super::certificates::{Authority, CertificateWithKey, is_built_in, node_name, signing_request};
 use super::nats_servers::certify_region;
 use super::regions::Regions;
-use ops_present::dirs::create_dir;
 use anyhow::{Context as _, Result};
 use events::ids::{ClusterId, NodeId, RegionName};
 use events::time::{DAY_MILLIS, Timestamp};
 use nodes::config::NodeConfig;
 use nodes::tls::certificates;
-use nodes_api::calendar;
 use nodes_api::roles::AccessRole;
 use nodes_client::context::{ClientCertificate, Context};
 use nodes_client::exit::usage;
 use nodes_client::files::{read_pem, write_public, write_secret};
+use ops_present::dirs::create_dir;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
@@ -194,7 +193,7 @@ fn write(certified: &CertificateWithKey, out: &Path, name: &str) -> Result<(Path
 /// valid throughout their last day.
 pub(super) fn first_day_after(until: Timestamp) -> (i32, u8, u8) {
     // The calendar ends on the last day that a certificate can have.
-    let day = calendar::date_time(until.plus_millis(DAY_MILLIS - 1_000));
+    let day = until.plus_millis(DAY_MILLIS - 1_000).to_utc();
     (day.year().into(), day.month().cast_unsigned(), day.day().cast_unsigned())
 }
 
@@ -215,7 +214,7 @@ mod tests {
 
     #[test]
     fn a_certificate_is_valid_through_its_last_day() {
-        let day_after = |text: &str| first_day_after(calendar::timestamp(text.parse().unwrap()));
+        let day_after = |text: &str| first_day_after(Timestamp::from_utc(text.parse().unwrap()));
         assert_eq!(day_after("2027-06-30T23:59:59"), (2027, 7, 1));
         assert_eq!(day_after("2027-12-31T10:00:00"), (2028, 1, 1));
         assert_eq!(day_after("2027-06-30T00:00:00"), (2027, 6, 30));

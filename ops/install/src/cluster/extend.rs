@@ -4,16 +4,16 @@ use super::certify::renew_certificate;
 use super::description::{ClusterDescription, RegionAdditions, node_configs};
 use super::init::DATA_FOLDER;
 use crate::config::read_node_config;
-use ops_present::dirs::create_dir;
 use anyhow::{Context as _, Result};
 use events::ids::{ClusterId, Generation, NodeId, RegionName};
 use nodes::config::NodeConfig;
 use nodes_client::context::Context;
 use nodes_client::exit::usage;
 use nodes_client::files::{read_text, write_public, write_secret};
-use platform::entropy::Entropy;
 use nodes_storage::bootstrap::BootstrapFile;
 use nodes_storage::disk::OsDisk;
+use ops_present::dirs::create_dir;
+use platform::entropy::Entropy;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
@@ -272,8 +272,8 @@ mod tests {
     use crate::cluster::init::tests::plan;
     use crate::cluster::regions::tests::three_regions;
     use crate::cluster::regions::{NatsHost, Regions};
-    use ops_present::exit_code::code_of;
     use nodes_client::exit::USAGE;
+    use ops_present::exit_code::code_of;
     use platform::entropy::OsEntropy;
 
     fn extension<'a>(dir: &'a Path, like: &'a Path, node: Option<NodeId>, host: &'a str) -> Extension<'a> {

@@ -4,9 +4,7 @@ use super::certificates::Authority;
 use super::nats_servers::{ServerKeys, lay_out_region};
 use super::node_config::node_config_text;
 use super::regions::Regions;
-use ops_present::dirs::create_dir;
 use crate::nats::NODES;
-use ops_replay::read_keyring;
 use anyhow::{Result, bail};
 use events::ids::{ClusterId, Generation, NodeId, RegionName};
 use nodes::config::{HEARTBEAT_MS, TokenDigest, nats_server};
@@ -14,9 +12,11 @@ use nodes_client::context::Context;
 use nodes_client::exit::usage;
 use nodes_client::files::{write_public, write_secret};
 use nodes_client::random::random_text;
-use platform::entropy::{Entropy, EntropyRng};
 use nodes_storage::bootstrap::BootstrapFile;
 use nodes_storage::disk::OsDisk;
+use ops_present::dirs::create_dir;
+use ops_replay::read_keyring;
+use platform::entropy::{Entropy, EntropyRng};
 use provisioning::ceremony::{CLUSTER_PUBLIC_FILE, KEYRING_FILE, create_keyring};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -229,8 +229,8 @@ fn context_of(cluster: ClusterId, plan: &ClusterPlan) -> Context {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use ops_present::exit_code::code_of;
     use nodes_client::exit::USAGE;
+    use ops_present::exit_code::code_of;
     use platform::entropy::OsEntropy;
 
     pub fn plan() -> ClusterPlan {

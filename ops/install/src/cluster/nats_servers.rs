@@ -14,12 +14,12 @@
 
 use super::certificates::{Authority, CertificateWithKey};
 use super::regions::{GATEWAY_PORT_ABOVE, NatsHost, ROUTE_PORT_ABOVE, Regions};
-use ops_present::dirs::create_dir;
 use crate::nats::{Registry, ServerTls};
 use anyhow::Result;
 use events::ids::{ClusterId, RegionName};
 use events::keyring::Keyring;
 use nodes_client::files::{write_public, write_secret};
+use ops_present::dirs::create_dir;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;

@@ -5,7 +5,7 @@ use super::install::Install;
 use anyhow::Result;
 use events::ids::NodeId;
 use nodes_client::exit::usage;
-use nodes_client::files::{load_toml, read_toml, write_secret};
+use nodes_client::files::{load_toml, read_text, write_secret};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ impl NodeFile {
         for (node, path) in node_configs(dir).into_iter().filter(|(_, path)| path.exists()) {
             // This parser's errors do not quote the file, which may contain credentials.
             load_toml::<toml::Table>(&path)?;
-            files.push(NodeFile { node, document: read_toml(&path)?.parse()?, path });
+            files.push(NodeFile { node, document: read_text(&path)?.parse()?, path });
         }
         if files.is_empty() {
             return Err(usage(format!(

@@ -216,8 +216,8 @@ pub fn round_trip(text: &str, known: &[RegionName]) -> Result<RoundTrip> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use ops_present::exit_code::code_of;
     use nodes_client::exit::USAGE;
+    use ops_present::exit_code::code_of;
 
     fn region(name: &str) -> RegionName {
         name.parse().unwrap()

@@ -7,7 +7,6 @@ use super::extend::{Extension, LAST_ID_FILE, copy_contained, extend_with, last_i
 use super::init::DATA_FOLDER;
 use super::signers::{FACTORY_FOLDER, SIGNERS_FOLDER, STATIONS_FOLDER};
 use crate::config::read_node_config;
-use ops_present::dirs::{copy_dir, create_dir};
 use anyhow::{Context as _, Result};
 use events::ids::{NodeId, RegionName};
 use fileio::atomic_file::folder_of;
@@ -15,6 +14,7 @@ use nodes::config::{MEMBERS_MAX, NodeConfig};
 use nodes_client::context::Context;
 use nodes_client::exit::usage;
 use nodes_client::files::{read_text, write_public, write_secret};
+use ops_present::dirs::{copy_dir, create_dir};
 use platform::entropy::Entropy;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,9 +1,9 @@
 //! The keys in a cluster's directory that sign identities, updates and trust bundles. No host gets them.
 
-use ops_present::dirs::create_once;
 use anyhow::Result;
 use events::identity::key::PublicKey;
 use nodes_client::context::Context;
+use ops_present::dirs::create_once;
 use platform::entropy::{Entropy, EntropyRng};
 use provisioning::ceremony::{UPDATE_PUBLIC_FILE, create_factory_key, create_update_key, load_update_public};
 use std::path::{Path, PathBuf};

@@ -2,10 +2,10 @@
 
 use super::settings::APP;
 use super::terminal::{Finding, Shell};
-use ops_present::output::joined;
 use anyhow::{Result, ensure};
 use events::ids::DeviceId;
 use nodes_client::exit::{CHECK_FAILED, coded};
+use ops_present::output::joined;
 use std::time::{Duration, Instant};
 
 const READY_WITHIN: Duration = Duration::from_secs(45);

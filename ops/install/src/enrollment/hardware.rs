@@ -2,10 +2,10 @@
 //! a machine that shares some of the values.
 
 use super::terminal::{Shell, is_plain};
-use ops_present::components::{fingerprint_of, read_values_on};
 use anyhow::{Context as _, Result, bail, ensure};
 use events::identity::fingerprint::{Component, Fingerprint};
 use events::vocabulary::shared::ComponentKind;
+use ops_present::components::{fingerprint_of, read_values_on};
 use provisioning::otp::printable;
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -21,7 +21,6 @@ pub use terminal::{is_name, is_plain};
 
 use crate::cluster::Signers;
 use crate::cluster::regions::Regions;
-use ops_present::output::{or_dash, shell_word};
 use anyhow::{Context as _, Result, bail, ensure};
 use checks::{check_agent, check_site, poll};
 use events::identity::hardware_key::HardwareKey;
@@ -33,7 +32,8 @@ use identity::Identity;
 use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_client::exit::{CHECK_FAILED, REFUSED, coded, usage};
-use nodes_client::files::{read_text, read_toml};
+use nodes_client::files::read_text;
+use ops_present::output::{or_dash, shell_word};
 use platform::entropy::{EntropyRng, OsEntropy};
 use serde::Serialize;
 use settings::{Settings, configure_proxy};
@@ -150,7 +150,7 @@ impl Enrollment {
         if !crate::nats::Registry::load(&nats)?.has_gate() {
             return Err(usage("terminals need NATS auth callout to log in; see docs/operate/nats.md"));
         }
-        let terminals: toml_edit::DocumentMut = read_toml(&nats.join("terminals.toml"))?.parse()?;
+        let terminals: toml_edit::DocumentMut = read_text(&nats.join("terminals.toml"))?.parse()?;
         let is_complete = terminals.contains_key("region") && terminals.contains_table("nats");
         ensure!(is_complete, "{} lacks `region` or `[nats]`", nats.join("terminals.toml").display());
         let cluster = ClusterFiles {

@@ -2,8 +2,6 @@
 
 use super::stations::Entry;
 use super::{Enrollment, Request};
-use ops_present::output::joined;
-use ops_present::uploads::import_manifest;
 use anyhow::{Result, bail};
 use events::identity::hardware_key::HardwareKey;
 use events::ids::DeviceId;
@@ -14,6 +12,8 @@ use nodes_api::{
 };
 use nodes_client::exit::{REFUSED, coded, refusal_of, usage};
 use nodes_client::stderr::say;
+use ops_present::output::joined;
+use ops_present::uploads::import_manifest;
 use projector::features::OBSERVED_UPDATES;
 use projector::view::{DeviceSummary, LicenseDetails};
 

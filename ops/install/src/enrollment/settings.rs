@@ -3,11 +3,11 @@
 use super::identity::Identity;
 use super::terminal::{Readers, Service, Shell, TPM};
 use super::{ClusterFiles, Options};
-use ops_present::output::joined;
 use anyhow::{Context as _, Result};
 use data_encoding::HEXLOWER;
 use events::identity::key::PublicKey;
 use events::vocabulary::shared::ComponentKind;
+use ops_present::output::joined;
 use provisioning::ceremony::cluster_public_text;
 use reqwest::Url;
 use std::path::PathBuf;

@@ -4,9 +4,6 @@
 //! and one that has lost its disk can get its identity back.
 
 use crate::cluster::STATIONS_FOLDER;
-use ops_present::dirs::create_once;
-use ops_present::output::joined;
-use ops_present::times::now;
 use anyhow::{Context as _, Result};
 use events::identity::fingerprint::{Component, ComponentPolicy, Fingerprint};
 use events::identity::key::FactoryKey;
@@ -16,6 +13,9 @@ use events::ids::DeviceId;
 use events::keyring::ClusterPublic;
 use events::time::DAY_MILLIS;
 use nodes_client::files::{load_toml, read_bytes, write_secret};
+use ops_present::dirs::create_once;
+use ops_present::output::joined;
+use ops_present::times::now;
 use platform::entropy::{EntropyRng, OsEntropy};
 use provisioning::ceremony::{FACTORY_KEY_FILE, load_factory_key};
 use provisioning::files::{lock_folder, secret_folder};

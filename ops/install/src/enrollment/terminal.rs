@@ -1,9 +1,9 @@
 //! The shell on a terminal that is being added. Its answers are data: names and paths must be plain words before they
 //! reach a command or a file, and any other text is cleaned before it is shown.
 
-use ops_present::output::{joined, shell_word};
 use anyhow::{Context as _, Result, bail, ensure};
 use nodes_client::exit::{UNREACHABLE, coded};
+use ops_present::output::{joined, shell_word};
 use provisioning::otp::{Board, Host as _, printable};
 use serde::Deserialize;
 use std::collections::BTreeMap;

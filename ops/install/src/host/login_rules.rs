@@ -2,9 +2,9 @@
 
 use super::service::Service;
 use super::step::output_of;
-use anyhow::Result;
 use crate::cluster::bundle::Bundle;
 use crate::nats::LOGIN_RULES_FILE;
+use anyhow::Result;
 use nodes_client::exit::usage;
 use std::path::Path;
 use std::process::Command;

@@ -2,8 +2,8 @@
 
 use super::service::Service;
 use super::step::{FileVersion, Owner, Step, systemctl};
-use anyhow::{Context as _, Result};
 use crate::cluster::bundle::Files;
+use anyhow::{Context as _, Result};
 use nodes_client::exit::usage;
 use nodes_client::files::{read_bytes, read_text};
 use std::collections::{BTreeMap, BTreeSet};

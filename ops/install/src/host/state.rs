@@ -6,8 +6,8 @@
 use super::plan::{Plan, inspect};
 use super::service::{Action, Service};
 use super::step::FileVersion;
-use anyhow::{Context as _, Result};
 use crate::cluster::bundle::{Bundle, Serial, digest};
+use anyhow::{Context as _, Result};
 use fileio::atomic_file::sync_folder_of;
 use nodes_client::exit::{REFUSED, coded, usage};
 use nodes_client::files::write_secret;

@@ -5,7 +5,6 @@ mod rotation;
 mod rules_file;
 
 use super::config::{PING_SECONDS, Permissions, ServerTls, User, config_text, websocket_text};
-use ops_present::dirs::create_dir;
 use anyhow::{Context, Result, bail};
 use data_encoding::HEXLOWER;
 use events::ids::{DeviceId, GATE, LotId, RegionName, SourceName};
@@ -15,6 +14,7 @@ use nodes::auth_callout::{CalloutPublicKeys, SourcePasswords, SpeaksFor};
 use nodes_client::exit::usage;
 use nodes_client::files::{read_list, write_secret};
 use nodes_client::random::random_text;
+use ops_present::dirs::create_dir;
 use platform::entropy::Entropy;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -3,6 +3,7 @@
 
 use std::fmt::Display;
 use std::sync::OnceLock;
+use unicode_width::UnicodeWidthStr as _;
 
 const GAP: &str = "  ";
 const INDENT: &str = "    ";
@@ -52,7 +53,7 @@ impl Table {
     pub fn with_head(head: &[&str]) -> Self {
         Table {
             head: head.iter().map(|cell| (*cell).to_owned()).collect(),
-            widths: head.iter().map(|cell| width_of(cell)).collect(),
+            widths: head.iter().map(|cell| cell.width()).collect(),
             ..Table::default()
         }
     }
@@ -65,7 +66,7 @@ impl Table {
         let row: Vec<_> = cells.into_iter().collect();
         self.widths.resize(self.widths.len().max(row.len()), 0);
         for (width, cell) in self.widths.iter_mut().zip(&row) {
-            *width = (*width).max(width_of(cell));
+            *width = (*width).max(cell.width());
         }
         self.rows.push(row);
     }
@@ -112,9 +113,12 @@ impl Table {
     fn aligned_cells(&self, row: &[String], layout: &Layout) -> String {
         let cell = |column: usize| row.get(column).map_or("", String::as_str);
         let Some((&last, others)) = layout.in_row.split_last() else { return "\n".to_owned() };
-        let pad = |&column: &usize| format!("{:<1$}{GAP}", cell(column), self.widths[column]);
+        let pad = |&column: &usize| {
+            let padding = " ".repeat(self.widths[column] - cell(column).width());
+            format!("{}{padding}{GAP}", cell(column))
+        };
         let start: String = others.iter().map(pad).collect();
-        let indent = " ".repeat(width_of(&start));
+        let indent = " ".repeat(start.width());
         let lines = wrap(cell(last), layout.line_width.saturating_sub(indent.len()));
         format!("{}\n", (start + &lines.join(&format!("\n{indent}"))).trim_end())
     }
@@ -138,10 +142,6 @@ impl Display for Table {
     }
 }
 
-fn width_of(text: &str) -> usize {
-    text.chars().count()
-}
-
 /// Breaks only at spaces, so that IDs and URLs can be copied.
 fn wrap(text: &str, width: usize) -> Vec<String> {
     fill(text.split(' ').map(ToOwned::to_owned), " ", width)
@@ -152,11 +152,11 @@ fn fill(parts: impl Iterator<Item = String>, separator: &str, width: usize) -> V
     let mut lines: Vec<String> = Vec::new();
     let mut used = 0;
     for part in parts {
-        used += separator.len() + width_of(&part);
+        used += separator.len() + part.width();
         match lines.last_mut() {
             Some(line) if used <= width => line.extend([separator, &part]),
             _ => {
-                used = width_of(&part);
+                used = part.width();
                 lines.push(part);
             }
         }
@@ -167,6 +167,13 @@ fn fill(parts: impl Iterator<Item = String>, separator: &str, width: usize) -> V
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn wide_characters_take_two_columns() {
+        let mut table = Table::with_head(&["name", "state"]);
+        table.row(["東京店".to_owned(), "on".to_owned()]);
+        assert_eq!(table.to_string(), "name    state\n東京店  on\n");
+    }
 
     fn text(line_width: Option<usize>, head: &[&str], rows: &[&[&str]]) -> String {
         let mut table = Table::with_head(head);

@@ -3,13 +3,12 @@
 pub mod phases;
 pub mod windows;
 
-use anyhow::{Error, Result};
 use crate::output::{counted, joined};
 use crate::times::{self, TimeRole, now};
+use anyhow::{Error, Result};
 use events::identity::key::PublicKey;
 use events::ids::RolloutId;
 use events::time::Timestamp;
-use protocol::update::{SignedOffer, UpdateScope};
 use events::vocabulary::update::RolloutRules;
 use nodes_api::{Base64, CreateUpdate, UpdateDone, endpoints};
 use nodes_client::Api;
@@ -19,6 +18,7 @@ use projector::Decline;
 use projector::view::{
     RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutObstacle, RolloutStatus, RolloutView,
 };
+use protocol::update::{SignedOffer, UpdateScope};
 use provisioning::armor::{self, Kind};
 use std::path::Path;
 

@@ -75,7 +75,7 @@ impl Zone {
         let wall = time(text, self.wall_clock(now), role)?;
         // Around a clock change, a time can be missing or occur twice. An end then gets the later reading.
         let is_end = matches!(role, TimeRole::End | TimeRole::Until);
-        let offset = match self.rules.to_ambiguous_timestamp(calendar::date_time(wall)).offset() {
+        let offset = match self.rules.to_ambiguous_timestamp(wall.to_utc()).offset() {
             AmbiguousOffset::Unambiguous { offset } => offset,
             AmbiguousOffset::Fold { after, .. } if is_end => after,
             AmbiguousOffset::Fold { before, .. } | AmbiguousOffset::Gap { before, .. } => before,

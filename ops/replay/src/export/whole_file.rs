@@ -1,8 +1,8 @@
 //! Writes a file atomically: it gets its final name only when complete, and an error leaves nothing behind.
 
-use ops_present::unfinished::UnfinishedPath;
 use anyhow::{Context as _, Result};
 use fileio::atomic_file::NewFile;
+use ops_present::unfinished::UnfinishedPath;
 use std::fs::File;
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};

@@ -8,9 +8,9 @@ mod unbound;
 mod without_code;
 
 use events::vocabulary::shared::Legitimacy;
+use ops_simulation::{DrivenFleet, Rules};
 use projector::view::{Explanation, FlagSubject};
 use projector::{CaseView, DeviceView, Flag};
-use ops_simulation::{DrivenFleet, Rules};
 
 const MINUTE: u64 = 60;
 const OWNER: usize = 0;

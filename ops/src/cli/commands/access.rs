@@ -4,11 +4,11 @@ use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_present::listing::pages;
-use ops_present::output::{Column, table};
 use events::time::Timestamp;
 use nodes_api::endpoint::Endpoint;
 use nodes_api::{CallerAccess, Done, SwitchLogin, endpoints};
+use ops_present::listing::pages;
+use ops_present::output::{Column, table};
 use projector::view::LoginView;
 
 #[derive(Subcommand)]

@@ -7,12 +7,12 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand};
-use ops_present::listing::pages;
-use ops_present::output::{Column, or_dash, table};
 use events::case_number::CaseNumber;
 use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
 use nodes_api::{BulkChangeQuery, CaseQuery, endpoints};
+use ops_present::listing::pages;
+use ops_present::output::{Column, or_dash, table};
 use projector::view::BulkChangeStatus;
 use serde::Serialize;
 

@@ -3,12 +3,12 @@
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use ops_present::listing::Listing;
-use ops_present::output::{Column, counted};
-use ops_present::times::{self, TimeRole};
 use events::ids::DeviceId;
 use nodes_api::{AuditQuery, endpoints};
 use nodes_client::exit::usage;
+use ops_present::listing::Listing;
+use ops_present::output::{Column, counted};
+use ops_present::times::{self, TimeRole};
 use projector::view::AuditEntry;
 
 /// Show the audit log, newest first

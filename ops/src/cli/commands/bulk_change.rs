@@ -4,13 +4,13 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_present::listing::Listing;
-use ops_present::output::{Column, joined, name_of};
 use events::ids::LogIndex;
 use nodes_api::{BulkChangeDecision, BulkChangeQuery, endpoints};
 use nodes_client::confirmation::warnings;
 use nodes_client::exit::{REFUSED, answered};
 use nodes_client::stderr::say;
+use ops_present::listing::Listing;
+use ops_present::output::{Column, joined, name_of};
 use projector::view::{BulkChangeStatus, BulkChangeStep, BulkChangeView};
 
 #[derive(Subcommand)]

@@ -2,11 +2,11 @@
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use ops_console::{Console, Guard, Team, TeamConfig, set_time_zone};
 use anyhow::Result;
 use clap::Args;
-use ops_present::times::Zone;
 use nodes_client::exit::usage;
+use ops_console::{Console, Guard, Team, TeamConfig, set_time_zone};
+use ops_present::times::Zone;
 use platform::entropy::OsEntropy;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;

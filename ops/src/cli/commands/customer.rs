@@ -6,11 +6,11 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::time_text::when;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_present::output::{counted, joined, shell_word};
 use events::span::in_words;
 use nodes_api::{CustomerErasure, EraseCustomer, RetentionStatus, endpoints};
 use nodes_client::confirmation::Confirmation;
 use nodes_client::stderr::say;
+use ops_present::output::{counted, joined, shell_word};
 use projector::view::CustomerRecords;
 
 #[derive(Subcommand)]

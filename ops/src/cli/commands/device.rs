@@ -12,21 +12,21 @@ use crate::cli::shared::lists::named;
 use crate::cli::shared::log_files::warn_of_damage;
 use crate::cli::shared::naming::LabelArguments;
 use crate::cli::shared::options::Global;
-use ops_present::progress::Progress;
 use crate::cli::shared::time_text::when;
 use crate::cli::shared::{lists, naming, options};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_present::listing::Listing;
-use ops_replay::device_history::device_story;
-use ops_replay::{Moment, Span, open_replay, read_keyring};
-use ops_present::output::{Column, or_dash};
-use ops_present::views::search::service_text;
 use events::ids::{DeviceId, LotId, RegionName, SourceId};
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use nodes_api::endpoint::Address;
 use nodes_api::{DeviceQuery, endpoints};
 use nodes_client::Api;
+use ops_present::listing::Listing;
+use ops_present::output::{Column, or_dash};
+use ops_present::progress::Progress;
+use ops_present::views::search::service_text;
+use ops_replay::device_history::device_story;
+use ops_replay::{Moment, Span, open_replay, read_keyring};
 use projector::view::{DeviceSummary, ServiceReason};
 use send::{ChallengeArguments, OrderArguments, TimedOrderArguments};
 use serde::de::DeserializeOwned;
@@ -208,7 +208,9 @@ fn explain_from_files(global: &Global, arguments: ExplainArguments) -> Result<()
     let mut replay = open_replay(&arguments.data, &keyring, Span::WHOLE)?;
     let mut progress = Progress::new(global.format(), arguments.progress, replay.logs.bytes_total()?);
     let (from, until) = (Moment::Index(0), Moment::END);
-    let story = device_story(&mut replay, arguments.device, from, until, |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?;
+    let story = device_story(&mut replay, arguments.device, from, until, |replay| {
+        progress.read(replay.bytes_passed(), replay.state().applied())
+    })?;
     progress.end();
     warn_of_damage(&replay.compensated_damage());
     global.print(&story, human_replayed_story)

@@ -7,13 +7,13 @@ use crate::cli::shared::device_text::human_present;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
+use nodes_api::{SearchAnswer, SearchResult};
+use nodes_client::Api;
+use nodes_client::exit::{CHECK_FAILED, answered};
 use ops_present::output::{Format, or_dash, table};
 use ops_present::views::search::{
     found_by, license_text, network_text, only_device, search_with_invoices, service_text,
 };
-use nodes_api::{SearchAnswer, SearchResult};
-use nodes_client::Api;
-use nodes_client::exit::{CHECK_FAILED, answered};
 
 /// Look up a device, license or source by any identifier that a customer provides
 ///

@@ -10,10 +10,10 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Subcommand;
-use ops_replay::read_keyring;
+use data_encoding::HEXLOWER;
 use ops_present::output::shell_word;
 use ops_present::times::now;
-use data_encoding::HEXLOWER;
+use ops_replay::read_keyring;
 use platform::entropy::{EntropyRng, OsEntropy};
 use provisioning::ceremony::{
     CLUSTER_PUBLIC_FILE, FACTORY_KEY_FILE, FACTORY_PUBLIC_FILE, UPDATE_KEY_FILE, UPDATE_PUBLIC_FILE,

@@ -3,14 +3,14 @@
 use crate::cli::shared::options::{Global, factory_public};
 use anyhow::{Context as _, Error, Result};
 use clap::Subcommand;
-use ops_present::output::counted;
-use ops_present::uploads::import_manifest;
 use events::identity::key::PublicKey;
 use events::identity::lot::DeclarationError;
 use events::identity::manifest::{Manifest, ManifestError};
 use nodes_api::ImportReport;
 use nodes_client::exit::{REFUSED, answered};
 use nodes_client::stderr::say;
+use ops_present::output::counted;
+use ops_present::uploads::import_manifest;
 use provisioning::ceremony::load_factory_public;
 use std::path::{Path, PathBuf};
 

@@ -5,8 +5,8 @@ use crate::cli::shared::options::Global;
 use anyhow::{Context, Result};
 use clap::{Args, Command};
 use clap_complete::Shell;
-use ops_present::dirs::create_dir;
 use nodes_client::files::write_public;
+use ops_present::dirs::create_dir;
 use std::path::{Path, PathBuf};
 
 /// Generate man pages and shell completions for `muster` and `muster-agent`

@@ -3,14 +3,14 @@
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_install::config::read_node_config;
-use ops_present::output::{Table, or_dash};
-use ops_present::views::health_issues::Survey;
 use events::ids::NodeId;
 use nodes_api::{AddMember, MemberView, MembershipStatus, RemoveMember, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, coded};
 use nodes_client::stderr::say;
+use ops_install::config::read_node_config;
+use ops_present::output::{Table, or_dash};
+use ops_present::views::health_issues::Survey;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]

@@ -7,8 +7,6 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_present::listing::Listing;
-use ops_present::output::Column;
 use events::case_number::CaseNumber;
 use events::ids::DeviceId;
 use events::vocabulary::operation::Cause;
@@ -16,6 +14,8 @@ use events::vocabulary::shared::OperationKind;
 use held::{AnswerHeldArguments, Decision, HeldArguments};
 use nodes_api::endpoint::Endpoint;
 use nodes_api::{CaseDetail, Done, OperationQuery, SetBreaker, StepDecision, endpoints};
+use ops_present::listing::Listing;
+use ops_present::output::Column;
 use projector::view::OperationView;
 
 #[derive(Subcommand)]

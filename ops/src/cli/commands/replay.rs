@@ -10,15 +10,15 @@ use crate::cli::shared::log_files::{Files, warn_of_damage};
 use crate::cli::shared::moments::{moment, until};
 use crate::cli::shared::options::Global;
 use crate::cli::shared::time_text::when;
-use ops_present::spent::{Spent, memory_peak_bytes};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use ops_replay::device_history::{ReplayedHistory, device_story};
-use ops_replay::{Moment, Replay, Span};
 use events::batch::access;
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use nodes_client::exit::{USAGE, coded};
+use ops_present::spent::{Spent, memory_peak_bytes};
+use ops_replay::device_history::{ReplayedHistory, device_story};
+use ops_replay::{Moment, Replay, Span};
 use projector::settings::Settings;
 use projector::view::Counts;
 use serde::Serialize;
@@ -157,7 +157,9 @@ fn run_replay(global: &Global, files: &Files, window: &Window) -> Result<()> {
     let (mut since, mut story) = (window.since.map(|_| EventCounts::default()), None);
     match window.device {
         Some(device) => {
-            story = Some(device_story(&mut replay, device, from, until, |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?);
+            story = Some(device_story(&mut replay, device, from, until, |replay| {
+                progress.read(replay.bytes_passed(), replay.state().applied())
+            })?);
             since = None;
         }
         None => {

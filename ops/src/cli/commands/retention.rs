@@ -4,7 +4,6 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_present::output::{counted, joined};
 use events::span::{in_words, read_term};
 use events::text::trim;
 use nodes_api::{ChangeRetention, RetentionAction, RetentionQuery, RetentionStatus, endpoints};
@@ -12,6 +11,7 @@ use nodes_client::Api;
 use nodes_client::confirmation::Confirmation;
 use nodes_client::exit::usage;
 use nodes_client::stderr::say;
+use ops_present::output::{counted, joined};
 use projector::view::ExpiryPreview;
 use provisioning::table::shown;
 

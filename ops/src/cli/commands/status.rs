@@ -5,14 +5,14 @@ mod watch;
 use super::cluster::heartbeat_interval::interval_text;
 use crate::cli::shared::options::Global;
 use anyhow::{Context, Result};
-use ops_present::output::{Table, counted, or_dash};
-use ops_present::views::authorizers::{self, human_authorizers};
-use ops_present::views::health_issues::{ClusterHealthIssue, Survey, exit_code};
-use ops_present::views::regions::{RegionStatus, human_regions};
 use events::time::Timestamp;
 use nodes_api::health_issues::{PREDECESSOR_RUNNING, RESTORE_WAITS};
 use nodes_api::{AuthorizerView, ClockView, DigestAt, Status};
 use nodes_client::exit::answered;
+use ops_present::output::{Table, counted, or_dash};
+use ops_present::views::authorizers::{self, human_authorizers};
+use ops_present::views::health_issues::{ClusterHealthIssue, Survey, exit_code};
+use ops_present::views::regions::{RegionStatus, human_regions};
 use projector::view::RestoreProgress;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -162,7 +162,7 @@ fn human_nodes(reached: &[&Status]) -> Table {
                 // If the other clocks are ahead (a positive difference), this clock is behind.
                 let way = if by_millis < 0 { "ahead" } else { "behind" };
                 let seconds = Duration::from_secs((by_millis.unsigned_abs() + 500) / 1_000);
-                format!("{} {way}", humantime::format_duration(seconds))
+                format!("{} {way}", events::span::in_words(seconds.as_secs()))
             }
         };
         let automation = if runs(status) { "running" } else { "stopped" };

@@ -2,8 +2,8 @@
 
 use super::options::Global;
 use anyhow::{Context as _, Result};
-use ops_present::output::{Format, line};
 use nodes_client::unknown_kinds::MaybeKnown;
+use ops_present::output::{Format, line};
 use serde::Serialize;
 
 /// The name of a field of a JSON object, and its value as JSON.

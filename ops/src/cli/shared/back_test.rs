@@ -4,10 +4,10 @@ use super::log_files::{Files, warn_of_damage};
 use super::options::Global;
 use anyhow::Result;
 use clap::Args;
-use ops_replay::back_test::LogBackTest;
-use ops_replay::{Erasures, Moment, SignalStore, Span, horizon_of, open_logs, read_keyring};
 use nodes_client::exit::{USAGE, coded};
 use nodes_client::stderr::say;
+use ops_replay::back_test::LogBackTest;
+use ops_replay::{Erasures, Moment, SignalStore, Span, horizon_of, open_logs, read_keyring};
 use projector::scenario::{BackTestReport, TrialRules, TrialStart};
 use std::path::PathBuf;
 
@@ -62,7 +62,9 @@ pub(crate) fn back_test(
     let (replay, mut progress) = files.open(global, Span { since: Moment::Index(trial.next()), until })?;
     let mut replay = replay.keeping_signals(keyring.customer_key());
 
-    let not_stored = trial.fold(&mut replay, store.as_ref(), |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?;
+    let not_stored = trial.fold(&mut replay, store.as_ref(), |replay| {
+        progress.read(replay.bytes_passed(), replay.state().applied())
+    })?;
     progress.end();
     warn_of_damage(&replay.compensated_damage());
     if let Some(why) = not_stored {

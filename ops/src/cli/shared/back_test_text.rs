@@ -1,10 +1,10 @@
 //! Formats a back-test report for terminal output.
 
 use super::time_text::when;
+use events::time::Timestamp;
 use ops_present::output::{Table, counted};
 use ops_present::views::month_report::lasted;
 use ops_present::views::scenarios::gaps;
-use events::time::Timestamp;
 use projector::policy::takes;
 use projector::scenario::{BackTestReport, Comparison, Hit, Reactions, ScenarioHits, Tally};
 use projector::view::FlagView;

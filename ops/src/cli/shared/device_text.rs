@@ -3,13 +3,13 @@
 use super::advice_text::advice_text;
 use super::case_text::{human_case, human_ladder};
 use super::time_text::when;
-use ops_replay::device_history::ReplayedHistory;
+use events::ids::Epoch;
+use nodes_api::{DeviceDetail, DeviceHistory};
 use ops_present::output::{Table, counted, joined};
 use ops_present::views::holders::{location_of, proof_of};
 use ops_present::views::sales::{entitlements_text, license_status};
 use ops_present::views::search::{firmware_text, service_text};
-use events::ids::Epoch;
-use nodes_api::{DeviceDetail, DeviceHistory};
+use ops_replay::device_history::ReplayedHistory;
 use projector::view::HolderView;
 use projector::view::{DeviceHistoryLine, DeviceSummary, Explanation, FlagView, RefusedView, Service};
 

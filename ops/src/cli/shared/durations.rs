@@ -1,11 +1,11 @@
 //! Parsers for flags that take a duration or an end time.
 
 use anyhow::Result;
-use ops_present::times::{self, now};
 use events::time::Timestamp;
 use nodes_api::endpoints;
 use nodes_client::Api;
 use nodes_client::exit::usage;
+use ops_present::times::{self, now};
 
 /// Parses the value of `--until`.
 pub(crate) fn until(text: &str, far_off: bool) -> Result<Timestamp> {

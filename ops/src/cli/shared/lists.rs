@@ -1,16 +1,16 @@
 //! Shared behavior of commands that take a list: the confirmation prompt, progress reporting and signal handling.
 
-use ops_present::interrupt::Interrupt;
 use super::options::Global;
-use ops_present::progress::Progress;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use ops_present::exit_code::code_of;
-use ops_present::output::{agrees, counted, joined, lines_in_words, thousands};
 use events::ids::FlagId;
 use events::time::Timestamp;
 use nodes_api::RefusedStep;
 use nodes_client::exit::{FAILED, REFUSED, answered, coded, usage};
+use ops_present::exit_code::code_of;
+use ops_present::interrupt::Interrupt;
+use ops_present::output::{agrees, counted, joined, lines_in_words, thousands};
+use ops_present::progress::Progress;
 use provisioning::table::{self, Row};
 use serde::Serialize;
 use std::collections::BTreeMap;

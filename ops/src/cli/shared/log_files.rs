@@ -1,12 +1,12 @@
 //! Command-line options that select the log directories to replay, and the code that opens them.
 
 use super::options::Global;
-use ops_present::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use ops_replay::{Moment, Replay, Span, horizon_of, open_replay, read_keyring};
 use nodes_client::exit::{USAGE, coded};
 use nodes_client::stderr::say;
+use ops_present::progress::Progress;
+use ops_replay::{Moment, Replay, Span, horizon_of, open_replay, read_keyring};
 use std::num::NonZero;
 use std::path::PathBuf;
 

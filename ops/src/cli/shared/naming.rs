@@ -4,8 +4,6 @@ use super::lists::{Consent, ROWS_UNASKED_MAX, by_reason, read_rows, send_in_part
 use super::options::Global;
 use anyhow::Result;
 use clap::Args;
-use ops_present::exit_code::code_of;
-use ops_present::output::counted;
 use events::ids::{DeviceId, LicenseId};
 use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::text::bare;
@@ -17,6 +15,8 @@ use nodes_api::{
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, answered, in_words, refusal_of, usage};
 use nodes_client::files::read_list;
+use ops_present::exit_code::code_of;
+use ops_present::output::counted;
 use projector::Decline;
 use provisioning::codes::UniqueCodeReader;
 use provisioning::table::Row;

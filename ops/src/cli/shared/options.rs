@@ -2,11 +2,11 @@
 
 use anyhow::Result;
 use clap::Args;
-use ops_present::output::Format;
 use nodes::certificate_ends::{Nearness, Validity};
 use nodes_client::Api;
 use nodes_client::context::{ClientCertificate, Context};
 use nodes_client::exit::usage;
+use ops_present::output::Format;
 use provisioning::ceremony::FACTORY_PUBLIC_FILE;
 use std::path::PathBuf;
 

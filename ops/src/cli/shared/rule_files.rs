@@ -1,9 +1,9 @@
 //! Reads and validates the rule and policy files given on the command line.
 
-use ops_present::scenarios::{self, at};
 use anyhow::Result;
 use nodes_client::exit::usage;
-use nodes_client::files::read_toml;
+use nodes_client::files::read_text;
+use ops_present::scenarios::{self, at};
 use projector::policy::{self, FindingType, Policy, PolicyTargets};
 use projector::scenario::{BackTestReport, ScenarioHits, ScenarioSet, shipped};
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ pub(crate) fn policies_at(path: &Path) -> Result<String> {
 
 /// Reads a policy file, and reports every error that a node would reject, with file name and line.
 pub(crate) fn read_policies(file: &Path) -> Result<(String, Vec<Policy>)> {
-    let text = projector::with_released_names(&read_toml(file)?);
+    let text = projector::with_released_names(&read_text(file)?);
     let policies = policy::read(&text).map_err(|error| at(file, &error))?;
     match policies.is_empty() {
         true => Err(usage(format!("{} has no policy ([policy.NAME])", file.display()))),

@@ -10,14 +10,14 @@
 
 use super::lots;
 use anyhow::Result;
-use ops_present::listing::pages;
-use ops_present::views::search::search;
 use events::ids::{CodeBatchId, DeviceId, FlagId, IdError, LicenseId, LotId, RolloutId, StationId};
 use nodes_api::{FoundBy, LotPage, SearchAnswer, SearchResult, endpoints};
 use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_client::exit::in_words;
 use nodes_client::stderr::say;
+use ops_present::listing::pages;
+use ops_present::views::search::search;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt::Display;

@@ -1,7 +1,7 @@
 //! Formats timestamps for terminal output. A zero timestamp means "never" or "no end".
 
-use ops_present::times::from_now;
 use events::time::Timestamp;
+use ops_present::times::from_now;
 
 pub(crate) fn when(stamp: Timestamp) -> String {
     if stamp == Timestamp::ZERO { "never".to_owned() } else { stamp.to_string() }

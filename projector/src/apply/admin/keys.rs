@@ -7,10 +7,8 @@ use crate::apply::working_state::WorkingState;
 use crate::state::handle::DeviceHandle;
 use crate::state::keys::SessionPins;
 use crate::vocabulary::DirectiveView;
-use protocol::envelope::activation::key_set_of;
 use events::ids::{BootId, DeviceId, Epoch};
 use events::time::Timestamp;
-use protocol::trust_bundle::BUNDLE_BYTES_MAX;
 use events::vocabulary::challenge::extensions::{READS_TRUST_BUNDLES, is_logged};
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
@@ -18,6 +16,8 @@ use events::vocabulary::{
     BundleVersionSeen, DeviceActivated, KeyringChanged, OperationOrdered, SessionResumed,
     TrustBundlePublished,
 };
+use protocol::envelope::activation::key_set_of;
+use protocol::trust_bundle::BUNDLE_BYTES_MAX;
 
 /// A device gets this many unconfirmed moves, which allows for lost replies. Further re-keys are ordinary ones.
 const MOVES_MAX: usize = 3;

@@ -15,10 +15,10 @@ use events::ids::{DeviceId, LotId, RolloutId};
 use events::limits::{
     GROUP_NAME_BYTES_MAX, GROUPS_MAX, UPDATE_CHOSEN_MAX, UPDATE_WINDOWS_MAX, UPDATE_WORDS_BYTES_MAX,
 };
-use protocol::update::{Offer, UpdateFailure, failure_in};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::rollout::{RolloutPlan, UpdateWindow};
 use events::vocabulary::{DeviceGroupChanged, UpdatePlanned, UpdatePushed, UpdateReported, UpdateRetried};
+use protocol::update::{Offer, UpdateFailure, failure_in};
 
 impl Step<'_> {
     /// The proposing node checked the signature. Any lots that overlap with a running rollout are removed from that

@@ -12,9 +12,9 @@ use crate::state::row::Row;
 use crate::state::update::{BOOT_CHECK_FAILED, Rollout, UpdateAttempt, UpdateResult};
 use events::ids::DeviceId;
 use events::time::{DAY_MILLIS, Timestamp};
-use protocol::update::UpdateFailure;
 use events::vocabulary::TerminalReinstalled;
 use events::vocabulary::heartbeat::condition;
+use protocol::update::UpdateFailure;
 
 /// A terminal must run this long without a restart, or for a whole phase if that is shorter. One in a boot loop does not.
 const STABLE_SECONDS: u32 = 15 * 60;

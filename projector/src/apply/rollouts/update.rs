@@ -16,11 +16,11 @@ use crate::vocabulary::{DirectiveView, RolloutEnding, RolloutStatus};
 use events::ids::RolloutId;
 use events::limits::UPDATE_PHASES_MAX;
 use events::time::Timestamp;
-use protocol::update::{Offer, PERMILLE, SignedOffer, failure_in};
 use events::vocabulary::heartbeat::condition;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
 use events::vocabulary::update::RolloutRules;
 use events::vocabulary::{UpdateAborted, UpdateCreated, UpdatePaused, UpdateResumed};
+use protocol::update::{Offer, PERMILLE, SignedOffer, failure_in};
 use std::collections::BTreeMap;
 
 impl Step<'_> {

@@ -15,11 +15,11 @@ use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{CodeDigest, DeviceId, LicenseId, LogIndex, Slot, SourceId, StationId};
 use events::time::Timestamp;
-use protocol::update::SignedOffer;
 use events::vocabulary::description::Guarded;
 use events::vocabulary::license::Plan;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{Event, OperationOrdered, PlanChanged, SourceBanned, UpdatePushed};
+use protocol::update::SignedOffer;
 use std::collections::BTreeSet;
 
 /// The targets of one write's events. Each counts once, however often it is named.

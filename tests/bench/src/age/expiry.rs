@@ -3,16 +3,16 @@
 use super::cost::Cost;
 use super::{PATIENCE, RAFT, STOP_WITHIN, wait_until_idle};
 use crate::{log_bytes, own_folder};
-use tests_lab::generated::cluster::GeneratedCluster;
 use anyhow::Result;
 use events::time::{DAY_MILLIS, Timestamp};
 use nodes_api::{RetentionStatus, Status};
 use nodes_storage::SNAPSHOT_FOLDER;
+use ops_demo::wait;
 use serde::Serialize;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
-use ops_demo::wait;
+use tests_lab::generated::cluster::GeneratedCluster;
 
 const HEARTBEATS_A_DAY: u32 = 6;
 /// Entries must be less than an hour apart, or the time between them counts as an outage.

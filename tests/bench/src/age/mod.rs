@@ -11,19 +11,19 @@ mod report;
 
 use super::log_bytes;
 use super::machine::Machine;
-use tests_lab::generated::cluster::GeneratedCluster;
 use anyhow::{Context as _, Result};
 use cost::{Cost, read_bytes};
 use events::time::Timestamp;
 pub use expiry::ExpiryPlan;
 use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
+use ops_demo::children::Child;
+use ops_demo::wait;
 pub use report::AgeReport;
 use report::{History, JobResult};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use ops_demo::children::Child;
-use ops_demo::wait;
+use tests_lab::generated::cluster::GeneratedCluster;
 
 /// The interval of the generated heartbeats.
 const INTERVAL_SECONDS: u64 = 60;

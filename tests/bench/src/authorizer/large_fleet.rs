@@ -12,9 +12,11 @@ use anyhow::{Result, ensure};
 use authorizer::Config;
 use authorizer::cluster::Cache;
 use authorizer::decision::Authorizer;
-use ops_present::times::now;
 use events::ids::{DeviceId, LicenseId};
 use nodes_api::{AuthorizationPage, DeviceAuthorization};
+use ops_demo::service::AuthorizerProcess;
+use ops_demo::wait;
+use ops_present::times::now;
 use platform::crypto_engine::node_engine;
 use platform::entropy::{Entropy as _, OsEntropy};
 use serde::Serialize;
@@ -22,8 +24,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use ops_demo::service::AuthorizerProcess;
-use ops_demo::wait;
 
 /// The cache queues at most 256 pages.
 const PAGES: usize = 200;

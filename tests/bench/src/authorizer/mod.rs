@@ -33,16 +33,16 @@ use super::stage::Stage;
 use super::{Plan, activations};
 use anyhow::{Result, ensure};
 use authorizer::cluster::fetch_keys;
-use ops_replay::read_keyring;
 use credentials::{Issuer, Licensee, Player};
 use nginx::{NginxProgram, SERVICE_PATH};
 use nodes_api::endpoint::Address;
 use nodes_api::{AuthorizationPage, endpoints};
 use nodes_client::Api;
 use nodes_client::context::Context;
+use ops_demo::service::AuthorizerProcess;
+use ops_replay::read_keyring;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use ops_demo::service::AuthorizerProcess;
 
 const CHECK_PATH: &str = "/check";
 /// A few thousand devices cannot saturate nginx within the default limit. The limit is still evaluated for each request.

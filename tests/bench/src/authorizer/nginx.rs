@@ -1,14 +1,14 @@
 //! nginx with the shipped configuration, in front of a service that costs almost nothing.
 
 use anyhow::{Context as _, Result, ensure};
-use ops_present::dirs::create_dir;
 use nodes_client::files::write_public;
+use ops_demo::children::{Child, spawn};
+use ops_demo::{ports, wait};
+use ops_present::dirs::create_dir;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use ops_demo::children::{Child, spawn};
-use ops_demo::{ports, wait};
 
 pub const SERVICE_PATH: &str = "/live/segment.ts";
 const HTTP_SNIPPET: &str = include_str!("../../../../ops/deploy/proxies/nginx/muster-http.conf");

@@ -13,12 +13,12 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use data_encoding::HEXLOWER;
 use events::identity::key::SigningKey;
+use ops_demo::service::AuthorizerProcess;
 use platform::crypto_engine::{P384Engine, node_engine};
 use platform::entropy::{EntropyRng, OsEntropy};
 use serde::Serialize;
 use std::sync::Arc;
 use std::time::Instant;
-use ops_demo::service::AuthorizerProcess;
 
 const CONNECTIONS: usize = 64;
 

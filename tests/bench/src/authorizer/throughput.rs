@@ -8,14 +8,14 @@ use super::resources::cpu_seconds;
 use crate::report::percentile;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use ops_demo::children::{Child, spawn};
+use ops_demo::{ports, wait};
 use serde::Serialize;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
-use ops_demo::children::{Child, spawn};
-use ops_demo::{ports, wait};
 
 pub const CONNECTIONS: usize = 64;
 const READY_WITHIN: Duration = Duration::from_secs(60);

@@ -3,12 +3,12 @@
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Parser, Subcommand};
-use ops_present::output::line;
 use events::spread::LOGINS_PER_SECOND;
+use ops_demo::programs::{Programs, find_nats_server};
+use ops_present::output::line;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use ops_demo::programs::{Programs, find_nats_server};
 use tests_bench::age::{self, AgePlan, ExpiryPlan};
 use tests_bench::authorizer::{self, AuthorizerPlan};
 use tests_bench::botnet::api::{self, ApiPlan};

@@ -3,10 +3,10 @@
 
 use anyhow::{Context as _, Result, bail};
 use clap::Parser;
+use ops_demo::programs::Programs;
 use ops_present::output::Table;
 use std::path::PathBuf;
 use std::time::Duration;
-use ops_demo::programs::Programs;
 use tests_bench::regions::faults::{Pace, SCENES, UPGRADE};
 use tests_bench::regions::{Plan, SceneReport, World, play};
 
@@ -41,7 +41,7 @@ struct Arguments {
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let own = std::env::current_exe().context("finding this program")?;
-    let nats_server = ops_demo::programs::find_nats_server(&tests::root())?;
+    let nats_server = ops_demo::programs::nats_server(ops_demo::programs::Fetch::Ask)?;
     let programs = Programs::of(own.with_file_name("muster"), nats_server.clone())?;
     let released =
         arguments.released.map(|folder| Programs::of(folder.join("muster"), nats_server)).transpose()?;

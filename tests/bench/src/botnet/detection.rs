@@ -1,11 +1,11 @@
 //! Reads from the API which terminals the cluster has flagged and restricted.
 
 use anyhow::Result;
-use ops_present::listing::pages;
 use events::ids::DeviceId;
 use events::time::Timestamp;
 use nodes_api::{FlagPage, OperationPage};
 use nodes_client::Api;
+use ops_present::listing::pages;
 use projector::view::{FlagSubject, FlagView};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};

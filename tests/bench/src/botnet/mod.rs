@@ -25,10 +25,14 @@ pub use report::BotnetReport;
 
 use super::machine::Machine;
 use anyhow::Result;
-use ops_install::nats::LOGIN_RULES_FILE;
 use crowd::{Crowd, Group, Tally, Threads};
 use detection::Detection;
 use network::Network;
+use ops_demo::cluster::sales::{import, issue_codes};
+use ops_demo::factory::burn;
+use ops_demo::programs::Programs;
+use ops_demo::wait;
+use ops_install::nats::LOGIN_RULES_FILE;
 use phase::measure;
 use provisioning::ceremony::load_cluster_public;
 use report::Phases;
@@ -36,10 +40,6 @@ use serde::Serialize;
 use servers::Servers;
 use std::path::Path;
 use std::time::Duration;
-use ops_demo::cluster::sales::{import, issue_codes};
-use ops_demo::factory::burn;
-use ops_demo::programs::Programs;
-use ops_demo::wait;
 use viewer::Viewer;
 
 #[derive(Clone, Serialize)]

@@ -7,12 +7,12 @@ use crate::regions::succeed;
 use anyhow::{Context as _, Result};
 use nodes_client::Api;
 use nodes_client::context::Context;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use ops_demo::children::{Child, spawn};
 use ops_demo::cluster::processes::NodeProcesses;
 use ops_demo::cluster::{REGION, members};
 use ops_demo::service::AuthorizerProcess;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 pub struct Servers {
     pub api: Api,

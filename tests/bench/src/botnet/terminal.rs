@@ -2,7 +2,6 @@
 //! it opens on the agent's schedule.
 
 use super::crowd::{Group, Shared};
-use tests_lab::auth_callout::Terminal as Login;
 use crate::nats_client::{Frame, NatsConnection};
 use anyhow::{Context as _, Result};
 use edge_agent::machine::{AgentEvent, Command, RequestId, Settings, Transmit, boot_check, login_delay};
@@ -10,13 +9,14 @@ use edge_agent::platform::clock::Clock;
 use edge_agent::platform::entropy::Entropy;
 use edge_agent::platform::memory_flash::MemoryFlash;
 use events::ids::{DeviceId, GATE};
+use ops_demo::cluster::REGION;
+use ops_demo::fleet::{LicenseRequests, TerminalSpec};
 use ops_simulation::AgentDriver;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use ops_demo::cluster::REGION;
-use ops_demo::fleet::{LicenseRequests, TerminalSpec};
+use tests_lab::auth_callout::Terminal as Login;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until};

@@ -8,10 +8,10 @@ use crate::authorizer::nginx::SERVICE_PATH;
 use anyhow::{Result, ensure};
 use authorizer::decision::SessionGrant;
 use bytes::Bytes;
+use ops_demo::service::Player;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use ops_demo::service::Player;
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior, interval_at, timeout};
 

@@ -4,8 +4,13 @@ use super::BotnetPlan;
 use super::servers::Servers;
 use crate::regions::{production_config, succeed};
 use anyhow::{Result, ensure};
-use ops_present::dirs::{close_dir, create_dir};
 use nodes_client::files::write_secret;
+use ops_demo::children::{Child, spawn};
+use ops_demo::cluster::REGION;
+use ops_demo::factory::BurnedTerminal;
+use ops_demo::service::Identity;
+use ops_demo::wait;
+use ops_present::dirs::{close_dir, create_dir};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fs::read_to_string;
@@ -13,11 +18,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
-use ops_demo::children::{Child, spawn};
-use ops_demo::cluster::REGION;
-use ops_demo::factory::BurnedTerminal;
-use ops_demo::service::Identity;
-use ops_demo::wait;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

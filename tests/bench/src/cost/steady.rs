@@ -7,16 +7,16 @@ use crate::stage::Stage;
 use crate::{Plan, activations, check_connections, heartbeats, own_folder};
 use anyhow::{Result, ensure};
 use async_nats::{Client, ConnectOptions};
-use ops_present::output::shell_word;
 use events::spread::LOGINS_PER_SECOND;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use ops_demo::wait;
+use ops_present::output::shell_word;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use ops_demo::wait;
 
 const INTERVAL_SECONDS: u32 = 60;
 /// Go collects garbage at least every two minutes, and only then shrinks the stacks that a login has grown.

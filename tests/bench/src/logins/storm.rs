@@ -2,15 +2,15 @@
 //! answer pings after login, so that they take little CPU time from the servers on the same machine.
 
 use super::{LoginsPlan, Pacing};
-use tests_lab::auth_callout::Terminal;
 use crate::nats_client::NatsDialer;
 use anyhow::{Context as _, Result};
 use edge_agent::machine::login_delay;
 use events::spread::spread_millis;
+use ops_demo::cluster::nats::NatsServer;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
-use ops_demo::cluster::nats::NatsServer;
+use tests_lab::auth_callout::Terminal;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep_until, timeout};

@@ -6,15 +6,15 @@ use super::wan::Region;
 use super::world::{succeed, until};
 use anyhow::{Context as _, Result};
 use nodes_client::files::{read_text, write_public, write_secret};
+use ops_demo::agents::{ReportedEvent, acknowledged, read_events};
+use ops_demo::children::{Child, spawn_with_output};
+use ops_demo::factory::BurnedTerminal;
 use parking_lot::Mutex;
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use ops_demo::agents::{ReportedEvent, acknowledged, read_events};
-use ops_demo::children::{Child, spawn_with_output};
-use ops_demo::factory::BurnedTerminal;
 use toml::{Table, Value};
 
 const LOOK_EVERY: Duration = Duration::from_millis(20);

@@ -5,10 +5,10 @@ use super::faults::Pace;
 use super::terminals::Terminals;
 use super::world::{REGIONS, World};
 use anyhow::{Result, ensure};
+use ops_demo::cluster::tap::HeartbeatName;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use ops_demo::cluster::tap::HeartbeatName;
 
 /// A verdict that a terminal verified.
 #[derive(Clone, Copy, Debug)]

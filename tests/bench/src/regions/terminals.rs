@@ -5,13 +5,13 @@ use super::wan::Region;
 use super::world::{World, runtime};
 use anyhow::{Context as _, Result};
 use edge_agent::machine::Settings;
+use ops_demo::fleet::task::specs;
+use ops_demo::fleet::{self, FleetConnection, FleetOptions};
 use provisioning::ceremony::load_cluster_public;
 use std::ops::Range;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
-use ops_demo::fleet::task::specs;
-use ops_demo::fleet::{self, FleetConnection, FleetOptions};
 use tokio::sync::oneshot;
 use zeroize::Zeroizing;
 

@@ -8,13 +8,6 @@ use anyhow::{Context as _, Result, ensure};
 use nodes_api::{MemberView, MembershipStatus, Status};
 use nodes_client::Api;
 use nodes_client::context::Context;
-use provisioning::ceremony::load_cluster_public;
-use std::collections::BTreeMap;
-use std::future::Future;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::Arc;
-use std::time::Duration;
 use ops_demo::children::{Child, spawn};
 use ops_demo::cluster::evidence::{self, Evidence};
 use ops_demo::cluster::members;
@@ -22,6 +15,13 @@ use ops_demo::cluster::sales::{import, issue_codes};
 use ops_demo::factory::{BurnedLot, burn_lot};
 use ops_demo::programs::Programs;
 use ops_demo::wait;
+use provisioning::ceremony::load_cluster_public;
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
 use toml::Value;
 
 /// The round trips between regions, in milliseconds.

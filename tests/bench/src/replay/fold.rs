@@ -2,8 +2,8 @@
 //! be measured.
 
 use anyhow::{Context as _, Result, bail};
-use ops_replay::{Moment, Replay, open_logs, read_keyring};
 use ops_present::spent::{Spent, memory_bytes};
+use ops_replay::{Moment, Replay, open_logs, read_keyring};
 use serde::{Deserialize, Serialize};
 use std::process::Command;
 use tests_lab::generated::GeneratedLog;

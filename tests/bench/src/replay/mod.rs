@@ -19,11 +19,11 @@ mod report;
 
 pub use report::ReplayReport;
 
-use tests_lab::generated::cluster::make_log;
 use anyhow::{Context as _, Result};
 use ops_replay::read_keyring;
 use report::SizeFigures;
 use std::path::{Path, PathBuf};
+use tests_lab::generated::cluster::make_log;
 
 /// The size of the measurement.
 #[derive(Clone, Debug)]

@@ -1,13 +1,13 @@
 //! Measures reading, checking and decrypting, without the projector.
 
 use anyhow::{Result, ensure};
-use ops_replay::open_log;
 use events::batch::{access, split_stamp};
 use events::keyring::Keyring;
 use events::log::frame::FRAME_OVERHEAD_BYTES;
 use events::log::record::EntryBody;
 use nodes_storage::log_reader::History;
 use ops_present::spent::Spent;
+use ops_replay::open_log;
 use serde::Serialize;
 use tests_lab::generated::GeneratedLog;
 

@@ -7,7 +7,6 @@ use super::fleet::Fleet;
 use super::writer::{LogOwner, LogWriter};
 use super::{LogPlan, factory};
 use anyhow::{Context as _, Result, anyhow};
-use protocol::envelope::{ResumptionSecret, SessionKeys};
 use events::ids::{DeviceId, Epoch, Sequence, SourceId};
 use events::keyring::{Keyring, Purpose};
 use events::limits::SEGMENT_BYTES_TARGET;
@@ -15,10 +14,11 @@ use events::time::Timestamp;
 use events::vocabulary::ClusterCreated;
 use events::vocabulary::shared::{Suite, Wrapped};
 use nodes::config::NodeConfig;
-use platform::clock::{Clock as _, SystemClock};
-use platform::entropy::{EntropyRng, OsEntropy};
 use ops_demo::cluster::InitialLog;
 use ops_simulation::Chance;
+use platform::clock::{Clock as _, SystemClock};
+use platform::entropy::{EntropyRng, OsEntropy};
+use protocol::envelope::{ResumptionSecret, SessionKeys};
 
 /// Log time that the import and the activations take, rounded up. The log must not end in the future.
 const SETUP_MILLIS: u64 = 10_000;

@@ -1,19 +1,19 @@
 //! Generates logs, and runs a single-node cluster on such a log.
 
+use crate::generated::GeneratedLog;
 use anyhow::{Context as _, Result, ensure};
 use nodes_api::Status;
 use nodes_client::Api;
 use nodes_client::context::Context;
+use ops_demo::children::Child;
+use ops_demo::cluster::members::statuses;
+use ops_demo::cluster::processes::NodeProcesses;
+use ops_demo::{ports, wait};
 use serde::de::DeserializeOwned;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use ops_demo::children::Child;
-use ops_demo::cluster::members::statuses;
-use ops_demo::cluster::processes::NodeProcesses;
-use crate::generated::GeneratedLog;
-use ops_demo::{ports, wait};
 
 /// Runs a `muster` command with `--json`, and returns its answer.
 pub fn answer<T: DeserializeOwned>(command: &mut Command) -> Result<T> {
@@ -24,7 +24,9 @@ pub fn answer<T: DeserializeOwned>(command: &mut Command) -> Result<T> {
 
 /// Runs `muster-lab make-log` with these flags, which are separated by blanks.
 pub fn make_log(data: &Path, flags: &str) -> Result<GeneratedLog> {
-    answer(Command::new(crate::built("muster-lab")).args(["make-log", "--out"]).arg(data).args(flags.split(' ')))
+    answer(
+        Command::new(crate::built("muster-lab")).args(["make-log", "--out"]).arg(data).args(flags.split(' ')),
+    )
 }
 
 /// The files of a cluster with one node and without NATS.

@@ -14,8 +14,8 @@ use events::vocabulary::shared::{ComponentKind, Wrapped};
 use events::vocabulary::{
     ClusterCreated, CodesIssued, DeviceProvisioned, Event, LotCreated, StationCertified,
 };
-use sha2::{Digest, Sha384};
 use ops_simulation::Chance;
+use sha2::{Digest, Sha384};
 
 /// Units per lot. One station provisions each lot.
 pub(crate) const LOT_UNITS: u32 = 50_000;

@@ -28,12 +28,12 @@ use events::limits::BATCH_HEARTBEATS_MAX;
 use events::time::Timestamp;
 use fleet::Fleet;
 use nodes_client::exit::{USAGE, coded};
-use platform::entropy::{EntropyRng, OsEntropy};
 use nodes_storage::bootstrap::BootstrapFile;
 use nodes_storage::disk::OsDisk;
-use pending_folder::PendingFolder;
-use serde::{Deserialize, Serialize};
 use ops_simulation::Chance;
+use pending_folder::PendingFolder;
+use platform::entropy::{EntropyRng, OsEntropy};
+use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use writer::{LogOwner, LogWriter};
 

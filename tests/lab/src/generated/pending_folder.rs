@@ -1,9 +1,9 @@
 //! Creates a data directory atomically: it gets its final name only when complete, and an error leaves nothing behind.
 
 use anyhow::{Context as _, Result};
-use ops_present::unfinished::UnfinishedPath;
 use events::keyring::Keyring;
 use nodes_client::exit::{USAGE, coded};
+use ops_present::unfinished::UnfinishedPath;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,14 @@
 //! The environment for attacks: a separate cluster on loopback, legitimate terminals that work normally, and a clock that
 //! can be moved forward.
 
+use anyhow::{Context as _, Result, ensure};
+use events::ids::{AddressDigest, DeviceId, LogIndex, RegionName, SourceId};
+use events::keyring::ClusterPublic;
+use events::time::Timestamp;
+use events::vocabulary::ConnectionSeen;
+use events::vocabulary::shared::{Legitimacy, OperationKind};
+use nodes::auth_callout::SpeaksFor;
+use nodes_api::{OrderAnswer, OrderOperation, endpoints};
 use ops_demo::attacker::{Connection, ScriptedTerminal};
 use ops_demo::cluster::nats::User;
 use ops_demo::cluster::sales::{import, sell_codes};
@@ -10,14 +18,6 @@ use ops_demo::cluster::{LocalCluster, LocalPlan, region};
 use ops_demo::factory::{BurnedLot, BurnedTerminal, burn};
 use ops_demo::fleet::task::{FleetPlan, Login, SimulatedFleet};
 use ops_demo::wait;
-use anyhow::{Context as _, Result, ensure};
-use events::ids::{AddressDigest, DeviceId, LogIndex, RegionName, SourceId};
-use events::keyring::ClusterPublic;
-use events::time::Timestamp;
-use events::vocabulary::ConnectionSeen;
-use events::vocabulary::shared::{Legitimacy, OperationKind};
-use nodes::auth_callout::SpeaksFor;
-use nodes_api::{OrderAnswer, OrderOperation, endpoints};
 use platform::clock::Clock as _;
 use platform::fake_clock::FakeClock;
 use projector::Projector;

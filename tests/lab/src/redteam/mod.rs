@@ -24,11 +24,11 @@ mod trial;
 
 pub use report::{Outcome, Report};
 
-use ops_demo::programs::{Fetch, nats_server};
 use anyhow::{Context as _, Result};
 use environment::Environment;
 use events::vocabulary::shared::FlagKind;
 use futures::future::LocalBoxFuture;
+use ops_demo::programs::{Fetch, nats_server};
 use projector::scenario::{ScenarioSet, shipped};
 use serde::Serialize;
 use std::path::PathBuf;

@@ -1,10 +1,10 @@
 //! The report of `muster-lab redteam run`, as JSON or as a table.
 
 use super::thresholds::Threshold;
-use ops_present::output::Table;
 use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
+use ops_present::output::Table;
 use projector::view::Member;
 use projector::{Flag, Projector};
 use serde::Serialize;
@@ -198,7 +198,7 @@ fn span(millis: Option<u64>) -> String {
         1_000..60_000 => millis / 100 * 100,
         _ => millis / 1_000 * 1_000,
     };
-    humantime::format_duration(std::time::Duration::from_millis(rounded)).to_string()
+    events::span::millis_in_words(rounded)
 }
 
 #[cfg(test)]

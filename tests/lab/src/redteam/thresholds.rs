@@ -10,7 +10,6 @@ use projector::signal::{Field, Value};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::time::Duration;
 
 /// The number of additional signals, each sent as soon as the scenario's counter allows it.
 const STEADY: u32 = 100;
@@ -71,7 +70,7 @@ fn threshold(scenario: &Scenario, all: &ScenarioSet) -> Result<Threshold> {
         status: scenario.status,
         counts: counts(scenario),
         at_once: capacity,
-        then_one_every: humantime::format_duration(Duration::from_millis(leak)).to_string(),
+        then_one_every: events::span::millis_in_words(leak),
         per_device: scenario.share.map(|share| f64::from(share) / 10_000.0),
         a_day: gains::first_day(scenario),
         later_a_day: gains::later_day(scenario),

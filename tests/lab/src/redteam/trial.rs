@@ -3,13 +3,13 @@
 use super::environment::{Environment, Victim};
 use super::report::{BelowThreshold, Finding, Outcome, Reaction};
 use super::{Attack, gains};
-use ops_demo::attacker::Connection;
 use anyhow::{Context as _, Result, ensure};
 use events::ids::{DeviceId, FlagId, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
+use ops_demo::attacker::Connection;
 use projector::scenario::Scenario;
 use projector::view::{FlagSubject, HolderView};
 use projector::{Flag, Projector};

@@ -3,9 +3,6 @@
 //!
 //! The API reads the simulation's projector and writes to its log. A stopped node supplies its other dependencies.
 
-use ops_demo::cluster::members::DevCluster;
-use ops_demo::cluster::nats::Permissions;
-use ops_demo::cluster::{LocalPlan, sources};
 use anyhow::{Context as _, Result};
 use authorizer::cluster::send_report;
 use events::vocabulary::Event;
@@ -19,11 +16,14 @@ use nodes_api::UsageReport;
 use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_client::files::{read_text, write_secret};
+use nodes_storage::disk::OsDisk;
+use ops_demo::cluster::members::DevCluster;
+use ops_demo::cluster::nats::Permissions;
+use ops_demo::cluster::{LocalPlan, sources};
+use ops_simulation::DrivenFleet;
 use platform::clock::SystemClock;
 use platform::entropy::OsEntropy;
-use nodes_storage::disk::OsDisk;
 use projector::Outcomes;
-use ops_simulation::DrivenFleet;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;

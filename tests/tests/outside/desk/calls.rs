@@ -4,10 +4,10 @@
 use events::ids::{DeviceId, LicenseId};
 use nodes_api::{CodeFate, CodeFound, CodesDone, DeviceDetail};
 use nodes_client::Api;
+use ops_demo::dev::stage::Stage;
 use projector::view::{LicenseState, LicenseView};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
-use ops_demo::dev::stage::Stage;
 use tests::wait::until_true;
 
 /// A user whose only role is support.
@@ -141,8 +141,9 @@ impl Calls {
     }
 
     async fn cancel(&self, desk: &mut impl Desk) {
-        let day =
-            ops_present::times::now().plus_millis(30 * ops_present::times::DAY_MILLIS).to_string()[..10].to_owned();
+        let day = ops_present::times::now().plus_millis(30 * ops_present::times::DAY_MILLIS).to_string()
+            [..10]
+            .to_owned();
         desk.find(&label(4));
         says(
             &desk.confirm("Cancel the license", &[("until", &day), ("reason", "moves abroad")]),

@@ -2,18 +2,18 @@
 //! checks the status on a real agent's socket.
 
 use super::calls::{Calls, Desk, code_in, finds, label, says};
-use ops_present::times::{DAY_MILLIS, now};
 use events::ids::GATE;
 use events::time::Timestamp;
 use nodes_api::{CodeFate, CodesDone};
-use serde_json::{Value, json};
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
 use ops_demo::agents::{AgentHome, RunningAgent};
 use ops_demo::cluster::sales::import;
 use ops_demo::dev::stage::Stage;
 use ops_demo::factory::burn_lot;
+use ops_present::times::{DAY_MILLIS, now};
+use serde_json::{Value, json};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
 use tests::wait::until_true;
 
 pub(crate) const PEOPLE: [(&str, &str); 5] = [

@@ -3,12 +3,12 @@
 use super::relay::token_of;
 use super::{PATIENCE, Protected};
 use crate::streaming::Connection;
+use ops_demo::wait;
 use parking_lot::Mutex;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
-use ops_demo::wait;
 use testkit::http;
 
 /// Keeps its connections open. It answers `/hold…` only once that path is released, and closes the connection at `/drop`.

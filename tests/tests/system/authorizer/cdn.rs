@@ -1,10 +1,10 @@
 //! Viewers behind a CDN that `trusted_proxies` lacks.
 
 use super::{PATIENCE, Protected};
-use serde_json::Value;
-use std::time::{Duration, Instant};
 use ops_demo::service::Player;
 use ops_demo::wait;
+use serde_json::Value;
+use std::time::{Duration, Instant};
 
 /// More than a rule needs to raise a flag.
 const REPORTS: u64 = 8;

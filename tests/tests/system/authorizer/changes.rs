@@ -1,10 +1,10 @@
 //! Tests that operators' changes apply to running sessions.
 
 use super::{PATIENCE, Protected};
-use serde_json::Value;
-use std::process::{Command, Stdio};
 use ops_demo::service::Identity;
 use ops_demo::wait;
+use serde_json::Value;
+use std::process::{Command, Stdio};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_change_and_its_undo_reach_a_running_session_with_the_reason_of_the_api() {
@@ -82,7 +82,8 @@ async fn copies_are_flagged_and_stop_when_the_owner_types_the_code_and_the_token
     let mut watch = Command::new(tests::programs().agent);
     watch.args(["access-token", "--watch", "--url", &site.authorizers[0].url(), "--file"]).arg(&file);
     watch.arg("--socket").arg(site.socket(0).await).stdin(Stdio::null());
-    let _watch = ops_demo::children::spawn("the token's renewal", watch, &file.with_extension("log")).unwrap();
+    let _watch =
+        ops_demo::children::spawn("the token's renewal", watch, &file.with_extension("log")).unwrap();
     let token = async || Ok(std::fs::read_to_string(&file).ok());
     let first = wait::answer("the owner has a token", PATIENCE, token).await.unwrap();
 

@@ -2,12 +2,12 @@
 
 use super::{PATIENCE, Protected};
 use crate::released::programs::released;
-use ops_replay::read_keyring;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
-use platform::entropy::{EntropyRng, OsEntropy};
 use ops_demo::service::AuthorizerProcess;
 use ops_demo::wait;
+use ops_replay::read_keyring;
+use platform::entropy::{EntropyRng, OsEntropy};
 use tests::wait::until_true;
 
 impl Protected {

@@ -8,11 +8,11 @@ mod outages;
 mod relay;
 
 use crate::support::{CommandOutput, muster};
+use ops_demo::service::{AuthorizerProcess, Identity, Player, Site};
+use ops_demo::wait;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use ops_demo::service::{AuthorizerProcess, Identity, Player, Site};
-use ops_demo::wait;
 use tests::TemporaryStage;
 
 const PATIENCE: Duration = Duration::from_secs(60);

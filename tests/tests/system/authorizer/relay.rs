@@ -2,10 +2,10 @@
 
 use super::{PATIENCE, Protected};
 use crate::streaming::{Connection, WEBSOCKET, start_service};
-use std::net::SocketAddr;
-use std::time::Duration;
 use ops_demo::service::{Identity, Player};
 use ops_demo::wait;
+use std::net::SocketAddr;
+use std::time::Duration;
 
 impl Protected {
     /// Restarts both authorizers with more settings. The first relays streams, at the returned address.

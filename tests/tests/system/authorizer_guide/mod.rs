@@ -251,9 +251,9 @@ impl Guide {
     fn follow(guide: &str, settings: &str, steps_left: usize) -> Option<Self> {
         let mut shell = Shell::start();
         if !shell.run("type nginx curl ffmpeg python3 >/dev/null || echo missing").is_empty() {
-            eprintln!(
-                "SKIPPED: a program is missing, so {guide} was not tested (Debian: nginx curl ffmpeg python3)"
-            );
+            testkit::skip(&format!(
+                "a program is missing, so {guide} was not tested (Debian: nginx curl ffmpeg python3)"
+            ));
             return None;
         }
         // Other tests and programs use the usual ports, so the commands and a copy of the examples get free ones.

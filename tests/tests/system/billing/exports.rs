@@ -7,7 +7,7 @@ use std::process::Command;
 /// Each has a running subscription that is paid until 2040-06-25, and one that has ended.
 const EXPORTS: [(&str, &str, &[u8]); 4] = [
     ("stripe.csv", "cus_1", b"id,Customer ID,Customer Name,Plan,Status,Current Period End (UTC),device (metadata)\n\
-        sub_0,cus_1,M\xfcller,price_old,canceled,2041-01-01 10:00,BOX-1\nsub_1,cus_1,M\xfcller,price_1Basic,active,2040-06-25 10:00,BOX-1\n"),
+        sub_0,cus_1,M\xc3\xbcller,price_old,canceled,2041-01-01 10:00,BOX-1\nsub_1,cus_1,M\xc3\xbcller,price_1Basic,active,2040-06-25 10:00,BOX-1\n"),
     ("woocommerce.csv", "7", b"subscription_id,subscription_status,customer_id,next_payment_date,end_date,order_items\n\
         80,wc-cancelled,7,0,2041-01-01 10:00:00,product_id:12|name:TV\n81,wc-active,7,2040-06-25 10:00:00,2042-01-01 10:00:00,product_id:12|name:TV|quantity:1\n\
         82,wc-pending-cancel,ending,0,2039-01-01 10:00:00,product_id:12|name:TV\n83,wc-on-hold,owing,2040-01-01 10:00:00,0,product_id:12|name:TV\n"),
@@ -38,10 +38,7 @@ async fn real_layouts_import_once_with_the_documented_commands() {
             );
             assert_eq!(output.code, 0, "{file}: {}{}", output.stdout, output.stderr);
             assert_eq!(serde_json::from_str::<Value>(&output.stdout).unwrap()[0]["duplicate"], is_repeated);
-            assert_eq!(
-                ["Windows-1252", "Customer Name"].map(|it| output.stderr.contains(it)),
-                [file == "stripe.csv"; 2]
-            );
+            assert_eq!(output.stderr.contains("Customer Name"), file == "stripe.csv");
             assert!(output.stderr.contains("--grace"));
         }
         let licenses = business.licenses_of(customer).await;

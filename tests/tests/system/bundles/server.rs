@@ -30,7 +30,7 @@ fn machine() -> Option<Shell> {
         .run("unshare -rnm ip link add name near type veth peer name far || echo unable")
         .contains("unable")
     {
-        eprintln!("SKIPPED: no iproute2 or network namespaces");
+        testkit::skip("no iproute2 or network namespaces");
         return None;
     }
     shell.run(MACHINE);

@@ -5,13 +5,13 @@ use async_nats::{Client, ConnectOptions};
 use nodes_api::Status;
 use nodes_client::Api;
 use nodes_client::context::Context;
+use ops_demo::children::{Child, spawn};
+use ops_demo::cluster::processes::NodeProcesses;
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use ops_demo::children::{Child, spawn};
-use ops_demo::cluster::processes::NodeProcesses;
 
 pub struct Site {
     pub servers: Vec<Child>,

@@ -20,7 +20,7 @@ impl Site {
             .status
             .success()
         {
-            eprintln!("SKIPPED: not root, or no namespaces, overlayfs or start-stop-daemon");
+            testkit::skip("not root, or no namespaces, overlayfs or start-stop-daemon");
             return None;
         }
         let (mut shell, [nats, peers, api]) = (Shell::start(), crate::support::ports_of_a_small_cluster());
@@ -201,7 +201,7 @@ echo \"[2J\" >&2; exit 1' | install /dev/stdin /usr/bin/chgrp""#,
 #[test]
 fn a_tpm_is_configured_but_bound_only_on_request() {
     if Command::new("swtpm").arg("--version").output().is_err() {
-        return eprintln!("SKIPPED: swtpm is missing");
+        return testkit::skip("swtpm is missing");
     }
     let Some(mut site) = Site::start() else { return };
     site.0.run("pc one a1");

@@ -111,7 +111,7 @@ fn equip(lot: &str) -> [&str; 8] {
 #[test]
 fn a_station_with_an_expired_certificate_is_equipped_but_not_ready() {
     let Some(library) = faketime() else {
-        return eprintln!("SKIPPED: there is no libfaketime, so no clock was set ahead");
+        return testkit::skip("there is no libfaketime, so no clock was set ahead");
     };
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
@@ -140,7 +140,7 @@ fn a_station_that_has_used_its_quota_is_not_ready() {
 #[test]
 fn a_unit_that_was_provisioned_with_a_clock_ahead_does_not_date_later_ones() {
     let Some(library) = faketime() else {
-        return eprintln!("SKIPPED: there is no libfaketime, so no clock was set ahead");
+        return testkit::skip("there is no libfaketime, so no clock was set ahead");
     };
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
@@ -159,7 +159,7 @@ fn a_unit_that_was_provisioned_with_a_clock_ahead_does_not_date_later_ones() {
 #[test]
 fn a_station_continues_after_its_clock_is_corrected_but_not_after_its_certificate_expires() {
     let Some(library) = faketime() else {
-        return eprintln!("SKIPPED: there is no libfaketime, so no clock was set ahead");
+        return testkit::skip("there is no libfaketime, so no clock was set ahead");
     };
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

@@ -2,16 +2,16 @@
 
 use super::support::{PATIENCE, REGION, World, by_key};
 use async_nats::{ConnectOptions, Event};
-use protocol::envelope::ticket::encode_hello;
-use protocol::envelope::{Refusal, Ticket};
 use events::ids::SourceId;
 use events::keyring::CalloutSecret;
 use events::vocabulary::operation::Cause;
 use futures::StreamExt;
 use nodes::auth_callout::SourcePasswords;
 use nodes_api::{AdoptPolicies, BanPage, BanSource, Done, UnbanSource};
-use std::time::{Duration, Instant};
 use ops_demo::cluster::sources::crowd_by_gate;
+use protocol::envelope::ticket::encode_hello;
+use protocol::envelope::{Refusal, Ticket};
+use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
 /// The time limit for closing a connection after the ban.

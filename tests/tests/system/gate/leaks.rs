@@ -2,16 +2,16 @@
 
 use super::support::{Terminal, World};
 use crate::support::ports_of_a_small_cluster;
-use ops_present::listing::pages;
 use data_encoding::BASE64URL_NOPAD;
 use events::ids::DeviceId;
 use nodes_api::FlagPage;
-use serde_json::{Value, json};
-use std::net::SocketAddr;
-use std::time::Duration;
 use ops_demo::cluster::members::DevCluster;
 use ops_demo::cluster::nats::spawn_server;
 use ops_demo::wait;
+use ops_present::listing::pages;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+use std::time::Duration;
 use tests_lab::auth_callout::CalloutStage;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpSocket, TcpStream};

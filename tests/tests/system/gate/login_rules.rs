@@ -31,7 +31,7 @@ async fn in_namespace(test: impl Future<Output = ()>) {
             .status()
             .is_ok_and(|it| it.success())
         {
-            return eprintln!("skipped: this test needs nft and network namespaces");
+            return testkit::skip("this test needs nft and network namespaces");
         }
         let mut again = Command::new("unshare");
         again.arg("-rn").arg(std::env::current_exe().unwrap()).env(IN_NAMESPACE, "1");

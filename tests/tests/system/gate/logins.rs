@@ -2,10 +2,10 @@
 
 use super::support::{PATIENCE, REGION, World, by_auth, by_key, signed};
 use async_nats::Auth;
-use protocol::envelope::Ticket;
-use protocol::envelope::ticket::encode_hello;
 use events::identity::nkey::NatsKey;
 use futures::StreamExt;
+use protocol::envelope::Ticket;
+use protocol::envelope::ticket::encode_hello;
 use std::sync::{Arc, Mutex};
 use tokio::time::timeout;
 

@@ -2,9 +2,9 @@
 
 use super::support::World;
 use super::terminals::boot;
+use ops_demo::cluster::sales::issue_codes;
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
-use ops_demo::cluster::sales::issue_codes;
 use testkit::mmdb::database;
 use tests::wait::until_true;
 

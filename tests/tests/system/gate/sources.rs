@@ -2,12 +2,12 @@
 
 use super::support::{PATIENCE, REGION, World};
 use async_nats::ConnectOptions;
-use protocol::envelope::Ticket;
-use protocol::envelope::ticket::encode_hello;
 use events::keyring::CalloutSecret;
 use futures::StreamExt;
 use nodes::auth_callout::SourcePasswords;
 use ops_demo::cluster::sources::crowd_by_gate;
+use protocol::envelope::Ticket;
+use protocol::envelope::ticket::encode_hello;
 use tokio::time::timeout;
 
 #[tokio::test]

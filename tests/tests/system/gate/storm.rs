@@ -1,12 +1,12 @@
 //! All terminals of a region come back at once. How long 20,000 take is measured by `./ops/bench logins`.
 
 use super::support::{PATIENCE, World};
-use serde_json::Value;
-use std::process::Command;
-use std::time::{Duration, Instant};
 use ops_demo::agents::{AgentHome, AgentPlan};
 use ops_demo::cluster::sales::issue_codes;
 use ops_demo::cluster::sources;
+use serde_json::Value;
+use std::process::Command;
+use std::time::{Duration, Instant};
 use tests_bench::logins::{LoginsPlan, run_in};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,12 +3,12 @@
 use async_nats::{Auth, Client, ConnectOptions, Event};
 use events::identity::nkey::NatsKey;
 use events::ids::LotId;
+pub use ops_demo::cluster::REGION;
 use std::future::ready;
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-pub use ops_demo::cluster::REGION;
 use tests_lab::auth_callout::CalloutStage;
 pub use tests_lab::auth_callout::{Terminal, signed};
 use tokio::sync::mpsc;

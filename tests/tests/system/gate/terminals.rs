@@ -1,16 +1,16 @@
 //! Tests terminals that log in through the auth callout, each on its own connection.
 
 use super::support::{PATIENCE, World};
-use ops_replay::{Replay, open_log};
 use events::batch::access;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{ConnectionSeen, Event};
 use nodes_api::{OrderAnswer, OrderOperation};
-use std::net::Ipv4Addr;
-use std::time::{Duration, Instant};
 use ops_demo::cluster::sales::issue_codes;
 use ops_demo::fleet::TerminalReport;
 use ops_demo::fleet::task::{FleetPlan, Login, SimulatedFleet};
+use ops_replay::{Replay, open_log};
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 const HOME: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 7);

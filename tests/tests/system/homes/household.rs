@@ -9,9 +9,9 @@ use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{
     LicenseCreated, LicenseReissued, OperationOrdered, OwnerConfirmed, PlanDefined, StepApproved,
 };
+use ops_simulation::{Chance, DrivenFleet, Identity, Rules};
 use projector::view::{FlagSubject, HolderView};
 use projector::{CaseStatus, CaseView, DeviceView};
-use ops_simulation::{Chance, DrivenFleet, Identity, Rules};
 use std::net::{IpAddr, Ipv4Addr};
 use tests_lab::simulated::{Edge, NodeApi, network_digest};
 

@@ -1,8 +1,8 @@
 //! Everything that can happen in a run, and the random choice of it.
 
 use super::client::Role;
-use strum::{EnumIter, IntoEnumIterator as _, IntoStaticStr};
 use ops_simulation::Chance;
+use strum::{EnumIter, IntoEnumIterator as _, IntoStaticStr};
 
 /// Most actions concern one of these customers, so that they meet. Bulk actions concern the first few of all customers.
 pub const REGULARS: usize = 3;

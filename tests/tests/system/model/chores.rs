@@ -11,10 +11,10 @@ use events::identity::in_memory_factory::InMemoryFactory;
 use events::identity::key::SigningKey;
 use events::ids::{RolloutId, StationId};
 use events::time::Timestamp;
-use protocol::update::{Offer, UpdateScope};
 use events::vocabulary::StationCertified;
 use nodes::config::TokenDigest;
 use nodes_api::Base64;
+use protocol::update::{Offer, UpdateScope};
 use serde_json::json;
 
 pub const CHORES: usize = 3;

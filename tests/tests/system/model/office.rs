@@ -11,9 +11,9 @@ use events::ids::DeviceId;
 use events::keyring::Keyring;
 use events::license::ActivationCode;
 use nodes::config::TokenDigest;
+use ops_simulation::Chance;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use ops_simulation::Chance;
 
 /// A simulated or a real cluster.
 pub trait Cluster {

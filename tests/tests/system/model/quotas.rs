@@ -7,8 +7,8 @@ use super::office::{Cluster as _, items, text};
 use super::outcome::Outcome;
 use super::shops::{GRACE_DAYS, NORTH, Shops, codes, with};
 use super::simulated::Rig;
-use serde_json::{Value, json};
 use ops_simulation::Chance;
+use serde_json::{Value, json};
 
 const TERMINALS: [usize; 3] = [0, 1, 2];
 const PLANS: [&str; 2] = ["basic", "sports"];

@@ -8,8 +8,8 @@ use super::simulated::Rig;
 use events::ids::{CodeBatchId, DeviceId, LicenseId};
 use events::license::ActivationCode;
 use nodes_api::endpoint::{ForResellers, Permission};
-use serde_json::{Value, json};
 use ops_simulation::Chance;
+use serde_json::{Value, json};
 
 /// The names of one reseller's data.
 struct Data {

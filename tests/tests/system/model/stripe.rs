@@ -12,7 +12,7 @@ fn run(script: &str) {
     let root = tests::root();
     let library = root.join(".local/stripe");
     if !library.exists() {
-        return eprintln!("SKIPPED: `./ops/test` has not installed Stripe's library");
+        return testkit::skip("`./ops/test` has not installed Stripe's library");
     }
     let mut rig = Rig::new();
     let mut world =

@@ -5,8 +5,8 @@ use super::customer::DAY;
 use super::office::{Cluster as _, items, text};
 use super::shops::{Shops, codes, with};
 use super::simulated::Rig;
-use serde_json::{Value, json};
 use ops_simulation::Rules;
+use serde_json::{Value, json};
 
 /// The entitlements of the first terminal from now on, each with its number of days.
 fn service(shops: &mut Shops<'_>) -> Vec<(String, usize)> {

@@ -16,9 +16,9 @@ use events::log::merkle::{Frontier, TreeHash};
 use events::vocabulary::{HorizonAdvanced, KeyringChanged, LevelRaised, SegmentBoundary};
 use nodes::api::ApiDeps;
 use nodes::leader::rewrap::Rewrapper;
+use ops_simulation::Rules;
 use projector::SNAPSHOT_VERSION as NEWEST_LEVEL;
 use serde_json::json;
-use ops_simulation::Rules;
 
 pub type World<'a> = Model<Simulated<'a>>;
 

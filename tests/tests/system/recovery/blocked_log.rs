@@ -2,14 +2,14 @@
 
 use crate::recovery::site::sell;
 use nodes_client::context::Context;
+use ops_demo::children::{Child, spawn};
+use ops_demo::service::AuthorizerProcess;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use ops_demo::children::{Child, spawn};
-use ops_demo::service::AuthorizerProcess;
 use tests::wait::{until, until_true};
 
 const STOP_WITHIN: Duration = Duration::from_secs(15);

@@ -2,10 +2,10 @@
 
 use super::flip_bit;
 use super::site::{Shared, Site};
-use ops_replay::read_keyring;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::snapshot_file::examine;
 use nodes_storage::{CHANGES_FOLDER, SNAPSHOT_FOLDER};
+use ops_replay::read_keyring;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

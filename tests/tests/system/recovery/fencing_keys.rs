@@ -2,10 +2,10 @@
 
 use super::fencing::recover;
 use super::site::{Shared, Site};
-use ops_replay::read_keyring;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use nodes_api::health_issues::FENCED;
+use ops_replay::read_keyring;
 use platform::entropy::{EntropyRng, OsEntropy};
 use std::time::Duration;
 

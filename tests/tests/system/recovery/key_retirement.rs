@@ -1,9 +1,9 @@
 //! Old keys that only backups, unsold stock or stations still need.
 
 use super::site::{Shared, Site};
-use std::fs;
 use ops_demo::cluster::sales::import;
 use ops_demo::factory::burn;
+use std::fs;
 use tests::wait::until;
 
 const RETIRE_DEVICE_KEY: &str = "keys retire --purpose device --key 1";

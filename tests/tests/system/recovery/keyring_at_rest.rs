@@ -24,7 +24,7 @@ fn shell(dir: &Path, script: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_rotates_and_recovers_with_a_keyring_under_age() {
     if Command::new("age").arg("--version").output().is_err() {
-        return eprintln!("SKIPPED: age is not installed");
+        return testkit::skip("age is not installed");
     }
     let (shared, mut site) = Shared::start(1, &tests::programs()).await;
     let root = shared.staged.dir.path();
@@ -111,7 +111,7 @@ async fn pipes_credentials_and_commands_are_read_and_bad_descriptors_are_refused
 #[test]
 fn root_reads_the_descriptor_of_another_user_with_only_that_users_rights() {
     if !rustix::process::geteuid().is_root() {
-        return eprintln!("SKIPPED: changing the user needs root");
+        return testkit::skip("changing the user needs root");
     }
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

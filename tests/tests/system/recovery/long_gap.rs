@@ -2,18 +2,18 @@
 
 use super::site::{faketime, reports};
 use crate::support::muster_json;
-use ops_present::times::now;
 use events::license::Claims;
 use events::license::token::unverified_claims;
 use events::time::{DAY_MILLIS, HOUR_MILLIS, Timestamp};
 use nodes_api::Status;
 use nodes_api::health_issues::{CLOCKS_JUMPED, LOG_TIME_AHEAD};
+use ops_demo::children::{Child, spawn};
+use ops_demo::service::{AuthorizerProcess, Identity, Site};
+use ops_present::times::now;
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
-use ops_demo::children::{Child, spawn};
-use ops_demo::service::{AuthorizerProcess, Identity, Site};
 use tests::TemporaryStage;
 use tests::wait::until_true;
 
@@ -32,7 +32,7 @@ struct Server {
 impl Server {
     async fn start() -> Option<Self> {
         let Some(faketime) = faketime() else {
-            eprintln!("SKIPPED: there is no libfaketime, so no clock was set ahead");
+            testkit::skip("there is no libfaketime, so no clock was set ahead");
             return None;
         };
         let staged = tests::staged_on(1, &tests::programs(), 4).await;

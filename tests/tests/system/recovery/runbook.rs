@@ -38,7 +38,7 @@ fn on_one_machine(line: &str) -> String {
 pub fn shell_in(dir: &std::path::Path) -> Option<Shell> {
     let mut shell = Shell::start();
     if !shell.run(&format!("cd '{}'; type rclone >/dev/null || echo missing", dir.display())).is_empty() {
-        eprintln!("SKIPPED: rclone is missing, so the runbook was not tested (Debian: rclone)");
+        testkit::skip("rclone is missing, so the runbook was not tested (Debian: rclone)");
         return None;
     }
     Some(shell)

@@ -9,13 +9,13 @@ use crate::model::Workload;
 use nodes_api::health_issues::PREDECESSOR_RUNNING;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::HistoryRecord;
+use ops_demo::cluster::members::settle;
+use ops_simulation::Chance;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use ops_simulation::Chance;
-use ops_demo::cluster::members::settle;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until};
 
@@ -307,7 +307,7 @@ impl Drill {
 #[tokio::test(flavor = "multi_thread")]
 async fn second_events_around_two_recoveries_leave_one_cluster_and_lose_no_sale_silently() {
     if faketime().is_none() {
-        eprintln!("SKIPPED: there is no libfaketime, so all clocks in this drill are correct");
+        testkit::skip("there is no libfaketime, so all clocks in this drill are correct");
     }
     let mut chance = Chance::new(std::env::var("MUSTER_DRILL_SEED").map_or(1, |seed| seed.parse().unwrap()));
     let steps = draw(&mut chance);

@@ -6,20 +6,11 @@ use super::stored::RestartedNode;
 use crate::billing::Business;
 use ops_replay::{open_logs, read_keyring};
 use serde_json::{Value, json};
-use std::process::Command;
-use ops_demo::programs::Programs;
-
-/// `None` for the earlier releases, which have no pauses or top-ups.
-fn release_with_subscriptions() -> Option<Programs> {
-    let released = released().expect("MUSTER_RELEASED is set");
-    let help = Command::new(&released.muster).args(["license", "pause", "--help"]).output().unwrap();
-    help.status.success().then_some(released)
-}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 async fn a_released_agent_plays_after_an_import() {
-    let Some(released) = release_with_subscriptions() else { return };
+    let released = released().expect("MUSTER_RELEASED is set");
     let business = Business::start(&released.agent).await;
     assert_eq!(business.import("customer,plan,ends,device\nK-1,sports,2040-06-25,BOX-1\n", "").code, 0);
     business.terminal_says(json!({ "play": true, "ask_code": false, "plan": "sports" })).await;
@@ -28,7 +19,7 @@ async fn a_released_agent_plays_after_an_import() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
 async fn an_upgrade_changes_no_end_date_or_status() {
-    let Some(released) = release_with_subscriptions() else { return };
+    let released = released().expect("MUSTER_RELEASED is set");
     let mut cluster = Cluster::start(&released).await;
     let api = cluster.staged.stage.cluster.api.clone();
     let post = async |path: String, body: Value| api.post::<_, Value>(&path, &body).await.unwrap();

@@ -5,11 +5,11 @@ use super::{release_named, text_of};
 use crate::recovery::site::faketime;
 use crate::support::{CommandOutput, ran};
 use events::time::Timestamp;
+use ops_demo::cluster::processes::NodeProcesses;
 use platform::clock::{Clock, SystemClock};
 use serde_json::Value;
 use std::process::Command;
 use tempfile::TempDir;
-use ops_demo::cluster::processes::NodeProcesses;
 use tests::wait::until;
 
 struct OldCluster {

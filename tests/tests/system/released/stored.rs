@@ -2,11 +2,11 @@
 
 use super::text_of;
 use crate::support::CommandOutput;
-use ops_install::cluster::certificates::Authority;
-use ops_replay::{Moment, Replay, open_logs, read_keyring};
 use events::time::Timestamp;
 use nodes::config::NodeConfig;
 use nodes::node::{Node, NodeDeps};
+use ops_install::cluster::certificates::Authority;
+use ops_replay::{Moment, Replay, open_logs, read_keyring};
 use platform::clock::{Clock, SystemClock};
 use platform::fake_clock::FakeClock;
 use std::fs::{self, Permissions};

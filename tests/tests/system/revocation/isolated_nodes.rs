@@ -10,8 +10,8 @@ use nodes_client::Api;
 use nodes_client::context::Context;
 use nodes_client::exit::refusal_of;
 use nodes_client::files::write_public;
-use serde_json::Value;
 use ops_demo::cluster::members::common_leader;
+use serde_json::Value;
 use tests::team::token_of;
 use tests::wait::until_true;
 
@@ -133,7 +133,7 @@ async fn a_fenced_node_serves_no_customer_data_until_the_fence_is_lifted() {
 async fn after_five_minutes_without_a_quorum_a_deposed_leader_serves_only_configured_tokens_and_authorizers()
 {
     let Some(library) = faketime() else {
-        return eprintln!("SKIPPED: there is no libfaketime, so no clock was set ahead");
+        return testkit::skip("there is no libfaketime, so no clock was set ahead");
     };
     let digest = TokenDigest::of(&token_of("console"));
     let console = format!("[[api.tokens]]\nname = \"console\"\nrole = \"console\"\nsha256 = \"{digest}\"\n");

@@ -1,9 +1,9 @@
 //! The tokens that a revoked admin has issued.
 
 use crate::support::{CommandOutput, muster};
+use ops_demo::cluster::LocalCluster;
 use serde_json::Value;
 use std::path::Path;
-use ops_demo::cluster::LocalCluster;
 use tests::team::{TeamConsole, small_cluster, token_of};
 
 /// One node. Each login has a directory with its context; `.` is the operator's.

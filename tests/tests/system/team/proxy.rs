@@ -1,10 +1,10 @@
 //! The team console behind the shipped nginx example, and its health checks.
 
 use super::PEOPLE;
+use ops_demo::children::spawn;
 use reqwest::{Method, StatusCode};
 use std::process::Command;
 use std::time::Duration;
-use ops_demo::children::spawn;
 use tests::team::{TeamConsole, small_cluster};
 use tests::wait::until_true;
 
@@ -15,8 +15,8 @@ async fn behind_nginx_people_log_in_and_get_live_updates_and_the_health_check_fo
     let Some(nginx) =
         ["nginx", "/usr/sbin/nginx"].into_iter().find(|nginx| Command::new(nginx).arg("-v").output().is_ok())
     else {
-        return eprintln!(
-            "SKIPPED: nginx is missing, so the console's proxy example was not tested (Debian: nginx)"
+        return testkit::skip(
+            "nginx is missing, so the console's proxy example was not tested (Debian: nginx)",
         );
     };
     let dir = tempfile::tempdir().unwrap();

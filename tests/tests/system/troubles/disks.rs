@@ -65,7 +65,7 @@ async fn full_and_hanging_disks_are_reported_everywhere() {
     for node in 1..=3 {
         cluster.stop(node).await.unwrap();
         let Some(disk) = OwnDisk::under(cluster.data_directory(node).unwrap()) else {
-            return eprintln!("SKIPPED: no right to mount a file system, so no disk was filled or frozen");
+            return testkit::skip("no right to mount a file system, so no disk was filled or frozen");
         };
         disks.push(disk);
     }

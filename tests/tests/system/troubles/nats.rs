@@ -1,17 +1,12 @@
 //! Tests health issues between terminals and nodes, with TLS and the NATS auth callout.
 
 use super::observer::Observer;
-use ops_install::cluster::certificates::{Authority, CertificateWithKey};
 use edge_agent::machine::Settings;
 use nodes::auth_callout::{CalloutPublicKeys, SpeaksFor};
 use nodes_api::health_issues::{
     GATE_FAILS, NATS_CERTIFICATE_EXPIRED, NATS_DROPS_ANSWERS, NATS_FULL, NATS_LOGIN_FLOOD, NATS_REFUSES,
     NATS_UNREACHABLE, NATS_UNTRUSTED, TERMINALS_REFUSED, TERMINALS_SILENT,
 };
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
-use tempfile::TempDir;
 use ops_demo::children::Child;
 use ops_demo::cluster::members::DevCluster;
 use ops_demo::cluster::nats::{User, spawn_server};
@@ -19,6 +14,11 @@ use ops_demo::cluster::sales::{import, issue_codes};
 use ops_demo::cluster::{LocalCluster, LocalPlan, region};
 use ops_demo::factory::{BurnedLot, burn};
 use ops_demo::fleet::{FleetConnection, FleetOptions, task::specs};
+use ops_install::cluster::certificates::{Authority, CertificateWithKey};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
 const TERMINALS: u32 = 10;
@@ -53,7 +53,8 @@ impl Site {
         let codes = issue_codes(&cluster.api, dir.path(), TERMINALS).await.unwrap();
         let (url, at) = (nats.url(), dir.path().display());
         drop(nats);
-        let authority = Authority::generate_for_nats(public.cluster, ops_present::times::this_year()).unwrap();
+        let authority =
+            Authority::generate_for_nats(public.cluster, ops_present::times::this_year()).unwrap();
         std::fs::write(dir.path().join("nats-ca.pem"), &authority.own().certificate).unwrap();
         for (node, file) in (1..).zip(cluster.files.node_configs.clone()) {
             cluster.kill(node).unwrap();

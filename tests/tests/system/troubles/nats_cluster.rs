@@ -5,9 +5,9 @@ use crate::support::free_port;
 use futures::StreamExt as _;
 use nodes::auth_callout::WHO_IS_CONNECTED;
 use nodes_api::health_issues::{BAN_UNCONFIRMED, HealthIssue, NATS_SERVER_ISOLATED};
+use ops_demo::children::{Child, spawn};
 use std::process::Command;
 use std::time::Duration;
-use ops_demo::children::{Child, spawn};
 use tests::wait::until_true;
 
 const CONFIGS: [&str; 2] = ["nats/eu/nats.conf", "nats/us/nats.conf"];

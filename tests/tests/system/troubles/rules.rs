@@ -119,7 +119,7 @@ fn the_guide_has_a_section_for_each_health_issue_and_no_others() {
 fn promtool(cases: &Path) -> Option<Output> {
     let said = Command::new("promtool").args(["test", "rules"]).arg(cases).output();
     said.inspect_err(|_| {
-        eprintln!("SKIPPED: there is no promtool, so no alert rule was tried (Debian: prometheus)")
+        testkit::skip("there is no promtool, so no alert rule was tried (Debian: prometheus)")
     })
     .ok()
 }

@@ -6,15 +6,15 @@ use events::ids::NodeId;
 use nodes_api::Status;
 use nodes_api::health_issues::{CLOCK_OFF, CLOCKS_JUMPED, HISTORY_DIFFERS, LOG_TIME_AHEAD, OLDER_DISK};
 use nodes_client::context::Context;
+use ops_demo::cluster::evidence;
+use ops_demo::cluster::members::DevCluster;
+use ops_demo::dev::stage::Stage;
 use platform::clock::{Clock, SystemClock};
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use ops_demo::cluster::evidence;
-use ops_demo::cluster::members::DevCluster;
-use ops_demo::dev::stage::Stage;
 use tests::wait::until;
 
 const TWO_DAYS_SECONDS: u64 = 2 * 86_400;
@@ -154,7 +154,7 @@ async fn clocks_two_days_ahead_and_log_time_that_followed_them_are_reported_ever
     let mut staged = tests::staged(6).await;
     let stage = &mut staged.stage;
     let Some(clocks) = Clocks::of(&mut stage.cluster, staged.dir.path()) else {
-        return eprintln!("SKIPPED: there is no libfaketime, so no clock was set ahead");
+        return testkit::skip("there is no libfaketime, so no clock was set ahead");
     };
     restart_all(&mut stage.cluster, &clocks, 0).await;
     let mut observer = Observer::of(&stage.cluster).await;
@@ -193,7 +193,7 @@ async fn two_restarted_nodes_report_the_clock_skew_that_blocks_their_writes() {
     (1..=3).for_each(|node| cluster.kill(node).unwrap());
     cluster.start(1).unwrap();
     let Some(clocks) = Clocks::of(cluster, staged.dir.path()) else {
-        return eprintln!("SKIPPED: there is no libfaketime, so no clock was set ahead");
+        return testkit::skip("there is no libfaketime, so no clock was set ahead");
     };
     clocks.set_ahead(600);
     cluster.start(2).unwrap();

@@ -38,7 +38,7 @@ pub fn compile_with_curl(main: &str, program: &std::path::Path) -> bool {
         why.contains("curl/curl.h: No such file") || why.contains("'curl/curl.h' file not found"),
         "{why}"
     );
-    eprintln!("skipped: the headers of libcurl are not installed");
+    testkit::skip("the headers of libcurl are not installed");
     false
 }
 

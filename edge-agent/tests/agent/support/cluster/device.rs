@@ -1,13 +1,13 @@
 //! A device's epochs as the model keeps them.
 
 use super::{Life, ModelCluster, ModelDevice, ModelSession};
-use protocol::envelope::{Header, VerifiedActivation};
 use events::ids::{DeviceId, Epoch, LicenseId};
 use events::license::{Claims, KeyThumbprint, token};
 use events::limits::PENDING_SUCCESSORS_MAX;
 use events::time::Timestamp;
 use events::vocabulary::heartbeat::{HeartbeatBody, SpooledBody};
 use events::vocabulary::shared::{Factor, Factors, OperationKind};
+use protocol::envelope::{Header, VerifiedActivation};
 
 impl ModelSession {
     pub fn server_nonce(&self) -> [u8; 32] {

@@ -1,10 +1,10 @@
 //! Tickets, and restores from a backup.
 
 use super::ModelCluster;
-use protocol::envelope::ticket::parse_hello;
-use protocol::envelope::{EnvelopeError, RestoreNotice, Ticket};
 use events::ids::Generation;
 use events::vocabulary::rejection::RejectionReason;
+use protocol::envelope::ticket::parse_hello;
+use protocol::envelope::{EnvelopeError, RestoreNotice, Ticket};
 
 impl ModelCluster {
     /// Restores a backup that has no session.

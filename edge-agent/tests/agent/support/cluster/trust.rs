@@ -1,12 +1,12 @@
 //! Key sets and trust bundles.
 
 use super::ModelCluster;
-use protocol::envelope::SuiteSet;
 use events::ids::DeviceId;
 use events::keyring::ClusterPublic;
 use events::keyring::rotation::KeyList;
-use protocol::trust_bundle::encode_response;
 use events::vocabulary::challenge::extensions::{READS_TRUST_BUNDLES, REQUESTS_BUNDLE};
+use protocol::envelope::SuiteSet;
+use protocol::trust_bundle::encode_response;
 use std::collections::BTreeMap;
 
 #[derive(Default)]

@@ -5,7 +5,6 @@ use nodes_api::health_issues::{self, Finding};
 use nodes_api::{ClockView, KeyUse, Status};
 use projector::PartView;
 use projector::view::{BreakerView, RuleBreakerView};
-use std::time::Duration;
 
 /// A smaller fleet could plausibly be switched off all at once.
 pub(super) const FLEET_MIN: u64 = 10;
@@ -23,7 +22,7 @@ pub fn troubles_in(status: &Status) -> Vec<Finding> {
     if let ClockView::Off { by_millis } = status.clock {
         // A positive offset of the other clocks means that this clock is behind.
         let way = if by_millis < 0 { "ahead of" } else { "behind" };
-        let time = humantime::format_duration(Duration::from_secs((by_millis.unsigned_abs() + 500) / 1_000));
+        let time = events::span::in_words((by_millis.unsigned_abs() + 500) / 1_000);
         found.push(
             health_issues::CLOCK_OFF.because(format!("its clock is {time} {way} those of the other members")),
         );

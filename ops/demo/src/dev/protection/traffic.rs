@@ -3,8 +3,8 @@
 use super::eventually;
 use crate::service::{Player, Reply};
 use anyhow::Result;
-use ops_present::top::PlayerGroup;
 use futures::future::join_all;
+use ops_present::top::PlayerGroup;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -5,7 +5,7 @@ use super::services::{AUTHORIZER_FILE, AUTHORIZER_PORT, AUTHORIZERS_FOLDER, any_
 use anyhow::Result;
 use nodes_api::Base64;
 use nodes_client::exit::usage;
-use nodes_client::files::{load_toml, read_toml};
+use nodes_client::files::{load_toml, read_text};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -57,7 +57,7 @@ pub(super) fn connect(dir: &Path, bundles: &mut BTreeMap<String, Bundle>) -> Res
         if group.len() < 2 || !group.iter().any(|(_, other)| other.relays()) {
             continue;
         }
-        let mut text: DocumentMut = read_toml(&file(host))?.parse()?;
+        let mut text: DocumentMut = read_text(&file(host))?.parse()?;
         text.entry("listen").or_insert_with(|| value(format!("{}:{AUTHORIZER_PORT}", any_address(host))));
         if own.listen.is_some_and(|listen| listen.ip().is_loopback() && host.parse() != Ok(listen.ip())) {
             return Err(usage(format!(

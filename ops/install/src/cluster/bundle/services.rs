@@ -6,13 +6,13 @@ use super::pack::entries;
 use crate::cluster::certificates::{Authority, CertificateWithKey};
 use crate::cluster::certify::{OF_MEMBERS, authority_in};
 use crate::cluster::node_files::NodeFile;
-use ops_present::dirs::create_dir;
 use anyhow::{Context as _, Result};
 use nodes_api::Base64;
 use nodes_api::roles::AccessRole;
 use nodes_client::context::{ClientCertificate, Context};
 use nodes_client::exit::usage;
-use nodes_client::files::{read_text, read_toml, write_public, write_secret};
+use nodes_client::files::{read_text, write_public, write_secret};
+use ops_present::dirs::create_dir;
 use std::path::Path;
 use toml_edit::DocumentMut;
 
@@ -82,7 +82,7 @@ pub fn add_authorizers(dir: &Path, plan: &AuthorizerPlan<'_>) -> Result<()> {
             Some((_, other)) if !file.exists() => other.join(AUTHORIZER_FILE),
             _ => file.clone(),
         };
-        let before = if source.exists() { read_toml(&source)? } else { FIRST_SETTINGS.to_owned() };
+        let before = if source.exists() { read_text(&source)? } else { FIRST_SETTINGS.to_owned() };
         let after = plan.applied_to(&before).map_err(|why| usage(format!("{}: {why}", source.display())))?;
         if file.exists() && before.parse::<toml::Table>()? != after.parse()? {
             return Err(usage(format!(

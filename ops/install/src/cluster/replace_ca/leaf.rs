@@ -4,12 +4,12 @@ use super::read;
 use crate::cluster::certificates::{Authority, holds};
 use crate::cluster::certify::first_day_after;
 use crate::cluster::install::Install;
-use ops_present::dirs::create_dir;
 use anyhow::Result;
 use events::time::Timestamp;
 use nodes::certificate_ends::{Validity, alternative_names};
 use nodes_client::exit::usage;
 use nodes_client::files::{write_public, write_secret};
+use ops_present::dirs::create_dir;
 use std::path::Path;
 
 pub(super) struct Leaf {

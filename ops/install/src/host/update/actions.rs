@@ -2,10 +2,10 @@
 
 use super::changes::Change;
 use super::diff::lines;
+use crate::cluster::bundle::Bundle;
 use crate::host::layout::settings_in;
 use crate::host::node_health::reachable;
 use crate::host::service::{Action, Service};
-use crate::cluster::bundle::Bundle;
 use nodes_client::context::Context;
 use std::net::SocketAddr;
 use std::path::Path;

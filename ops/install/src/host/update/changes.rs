@@ -2,12 +2,12 @@
 
 use super::UpdateOptions;
 use super::diff::differences;
+use crate::cluster::bundle::digest;
 use crate::host::plan::Plan;
 use crate::host::service::Service;
 use crate::host::state::{HostState, InstalledFile};
 use crate::host::step::FileVersion;
 use anyhow::Result;
-use crate::cluster::bundle::digest;
 use nodes_client::exit::usage;
 use serde::Serialize;
 use std::collections::BTreeMap;

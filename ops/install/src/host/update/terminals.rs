@@ -3,9 +3,9 @@
 use crate::host::layout::NATS_DIR;
 use crate::host::node_health::{HEALTH_WITHIN, reachable};
 use crate::host::plan::variable_in;
+use crate::nats::NODES;
 use anyhow::{Context as _, Result, ensure};
 use async_nats::ConnectOptions;
-use crate::nats::NODES;
 use events::spread::{LOGINS_PER_SECOND, spread_millis};
 use futures::StreamExt as _;
 use nodes::auth_callout::{ConnzResponse, WHO_IS_CONNECTED};

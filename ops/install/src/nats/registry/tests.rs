@@ -1,9 +1,9 @@
 //! Tests the registry and the files that it generates.
 
 use super::*;
-use ops_present::exit_code::code_of;
 use events::ids::ClusterId;
 use nodes_client::exit::USAGE;
+use ops_present::exit_code::code_of;
 use platform::entropy::{EntropyRng, OsEntropy};
 
 fn registry(dir: &Path) -> Registry {

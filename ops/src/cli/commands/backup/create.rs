@@ -3,11 +3,8 @@
 use super::upload_program;
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use ops_present::progress::Progress;
-use ops_install::host::node_health;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use ops_present::output::{counted, thousands};
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::keyring::Keyring;
 use events::log::keys::SegmentKeys;
@@ -18,8 +15,6 @@ use nodes::peers::Roster;
 use nodes_api::Readiness;
 use nodes_client::exit::{CHECK_FAILED, FAILED, REFUSED, USAGE, coded, usage};
 use nodes_client::stderr::say;
-use platform::clock::{Clock, SystemClock};
-use platform::entropy::OsEntropy;
 use nodes_storage::backup::{
     self, Backup, BackupError, BackupStore, Destinations, HistoryIdentity, KeepPolicy, LastBackup, NewBackup,
     ReportProgress, TakeOptions,
@@ -29,6 +24,11 @@ use nodes_storage::error::StorageError;
 use nodes_storage::history_record::is_rehearsal;
 use nodes_storage::retention::ArchiveIdentity;
 use nodes_storage::snapshot_repair;
+use ops_install::host::node_health;
+use ops_present::output::{counted, thousands};
+use ops_present::progress::Progress;
+use platform::clock::{Clock, SystemClock};
+use platform::entropy::OsEntropy;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

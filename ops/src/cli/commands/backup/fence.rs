@@ -4,14 +4,14 @@ use crate::cli::shared::log_files::Files;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_replay::unshared::{UnsharedWrite, last_shared_entry, writes_after};
-use ops_replay::{Moment, Span, read_keyring};
-use ops_present::output::{Column, counted, joined, table};
 use events::ids::{Generation, LogIndex};
 use nodes_api::{TakeOver, endpoints};
 use nodes_client::exit::usage;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::HistoryRecord;
+use ops_present::output::{Column, counted, joined, table};
+use ops_replay::unshared::{UnsharedWrite, last_shared_entry, writes_after};
+use ops_replay::{Moment, Span, read_keyring};
 use serde::Serialize;
 use std::path::PathBuf;
 

@@ -3,10 +3,10 @@
 use crate::cli::commands::cluster::{bundle, even, host_and_region, model_node};
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use ops_install::host::NODE_DIR;
 use anyhow::Result;
 use clap::Args;
 use ops_install::cluster::{CertificateRequest, Replacement, replace};
+use ops_install::host::NODE_DIR;
 use ops_present::output::shell_word;
 use ops_present::times::this_year;
 use platform::entropy::OsEntropy;

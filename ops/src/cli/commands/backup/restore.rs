@@ -9,8 +9,6 @@ use super::restore_undone::UndoneArguments;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use ops_present::moment::Moment;
-use ops_present::times::{TimeRole, now};
 use events::ids::{Generation, NodeId};
 use events::keyring::Keyring;
 use nodes::config::{MemberConfig, NodeConfig};
@@ -28,6 +26,8 @@ use nodes_storage::backup::{
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::RecordedMember;
 use nodes_storage::theft_record::TheftRecord;
+use ops_present::moment::Moment;
+use ops_present::times::{TimeRole, now};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;

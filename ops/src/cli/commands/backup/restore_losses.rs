@@ -1,9 +1,9 @@
 //! Refuses a restore that would drop surviving changes, unless the operator chose a point before them.
 
 use anyhow::Result;
-use ops_present::output::{joined, shell_word};
 use nodes_client::exit::{CHECK_FAILED, coded, usage};
 use nodes_storage::backup::{LeftOut, RestorePlan, RestoreTarget};
+use ops_present::output::{joined, shell_word};
 
 pub(super) fn refuse_avoidable_loss(
     plan: &RestorePlan<'_>,

@@ -1,13 +1,13 @@
 //! Describes what a restore keeps and loses.
 
-use ops_present::output::{counted, joined};
-use ops_present::times::now;
 use events::ids::{LogIndex, NodeId};
 use events::keyring::Keyring;
 use events::span::in_words;
 use events::time::Timestamp;
 use nodes::node::MissingKeys;
 use nodes_storage::backup::{LeftOut, RestorePlan, RestoreTarget, UndoneChange};
+use ops_present::output::{counted, joined};
+use ops_present::times::now;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;

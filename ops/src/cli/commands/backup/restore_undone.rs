@@ -2,8 +2,6 @@
 
 use anyhow::Result;
 use clap::Args;
-use ops_present::dirs::create_dir;
-use ops_present::output::{Column, name_of, table};
 use nodes_client::exit::usage;
 use nodes_client::files::write_public;
 use nodes_storage::backup::UndoneKind::{
@@ -11,6 +9,8 @@ use nodes_storage::backup::UndoneKind::{
     StolenMark,
 };
 use nodes_storage::backup::{Selection, UndoneChange, UndoneKind};
+use ops_present::dirs::create_dir;
+use ops_present::output::{Column, name_of, table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 

@@ -1,7 +1,6 @@
 //! `muster cluster bootstrap`: starts new nodes for the first time.
 
 use crate::cli::shared::answer::fields;
-use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;

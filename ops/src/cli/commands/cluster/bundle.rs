@@ -4,14 +4,14 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
+use nodes_client::context::Context;
+use nodes_client::exit::usage;
 use ops_install::cluster::ClusterPlan;
 use ops_install::cluster::bundle::{
     AuthorizerPlan, BUNDLES_FOLDER, WrittenBundle, add_authorizers, add_console, check_archive, write_bundles,
 };
 use ops_present::output::{joined, shell_word};
 use ops_present::times::this_year;
-use nodes_client::context::Context;
-use nodes_client::exit::usage;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

@@ -4,12 +4,12 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{ArgGroup, Args};
+use events::ids::RegionName;
 use ops_install::cluster::{
     instructions, renew_all, renew_authorities, renew_certificate, renew_nats_certificate,
 };
 use ops_present::output::joined;
 use ops_present::times::this_year;
-use events::ids::RegionName;
 use std::path::PathBuf;
 
 /// Issue a new certificate for a member, a region's nats-servers or the certificate authorities

@@ -3,10 +3,10 @@
 use super::remote::Remote;
 use anyhow::Result;
 use clap::Args;
-use ops_install::cluster::bundle::WrittenBundle;
-use ops_present::output::{joined, shell_word};
 use nodes_client::exit::{coded, usage};
 use nodes_client::stderr::say;
+use ops_install::cluster::bundle::WrittenBundle;
+use ops_present::output::{joined, shell_word};
 use std::fs::File;
 use std::path::Path;
 

@@ -1,7 +1,6 @@
 //! `muster cluster set-heartbeat`.
 
 use crate::cli::shared::answer::fields;
-use crate::cli::shared::durations;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;

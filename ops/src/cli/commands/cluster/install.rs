@@ -2,15 +2,15 @@
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
+use anyhow::{Context as _, Result};
+use clap::Args;
+use fileio::local_address::is_local_host;
+use nodes_client::exit::usage;
+use ops_install::cluster::bundle::Bundle;
 use ops_install::host::{
     HostState, Step, Update, UpdateOptions, install_package_files, lacks_package, plan_for, require_nftables,
 };
-use anyhow::{Context as _, Result};
-use clap::Args;
-use ops_install::cluster::bundle::Bundle;
 use ops_present::output::joined;
-use fileio::local_address::is_local_host;
-use nodes_client::exit::usage;
 use std::io::{IsTerminal as _, stdin};
 use std::path::PathBuf;
 

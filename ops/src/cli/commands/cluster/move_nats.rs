@@ -4,10 +4,10 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
+use events::ids::RegionName;
 use ops_install::cluster::{MovedNats, NatsMove, instructions};
 use ops_present::output::{joined, shell_word};
 use ops_present::times::this_year;
-use events::ids::RegionName;
 use std::path::PathBuf;
 
 /// Move NATS servers to a new host name, or drop their old name

@@ -4,12 +4,12 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
+use nodes_client::Api;
+use nodes_client::exit::{CHECK_FAILED, answered, usage};
 use ops_install::cluster::{AuthorityKind, AuthorityReplacement, instructions};
 use ops_present::output::joined;
 use ops_present::times::this_year;
 use ops_present::views::health_issues::Survey;
-use nodes_client::Api;
-use nodes_client::exit::{CHECK_FAILED, answered, usage};
 use std::path::PathBuf;
 
 /// Replace a certificate authority and all of its certificates, without an outage

@@ -3,12 +3,12 @@
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use ops_present::times;
 use events::ids::{NodeId, RegionName};
 use nodes::clock_guard::CLOCK_APART_MILLIS_MAX;
 use nodes_api::{MembershipStatus, Status, TransferLeader, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{UNREACHABLE, coded, usage};
+use ops_present::times;
 use std::time::{Duration, Instant};
 
 /// Longer than a transfer and the election that follows a failed one.

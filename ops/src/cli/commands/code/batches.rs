@@ -2,10 +2,10 @@
 
 use crate::cli::shared::options::Global;
 use anyhow::Result;
+use nodes_api::{BatchQuery, CodePage, endpoints};
 use ops_present::listing::{Listing, pages};
 use ops_present::output::{Column, or_dash, table};
 use ops_present::views::sales::{kind_text, quotas_text, sold_term};
-use nodes_api::{BatchQuery, CodePage, endpoints};
 use projector::view::{CodeBatchView, ResellerView};
 
 const BATCHES: &[Column<CodeBatchView>] = &[

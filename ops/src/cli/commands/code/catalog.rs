@@ -2,11 +2,11 @@
 
 use crate::cli::shared::confirmation::ask_despite;
 use anyhow::Result;
-use ops_present::listing::pages;
 use nodes_api::{RefusalCode, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::Confirmation;
 use nodes_client::exit::refusal_of;
+use ops_present::listing::pages;
 use projector::names::missing_plan;
 use projector::view::PlanView;
 use provisioning::codes::{IssuedCodes, TopUpKind};

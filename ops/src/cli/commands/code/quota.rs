@@ -3,9 +3,9 @@
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
+use nodes_api::{ChangeQuota, QuotaDone, endpoints};
 use ops_present::listing::pages;
 use ops_present::views::sales::quotas_text;
-use nodes_api::{ChangeQuota, QuotaDone, endpoints};
 
 /// Give a reseller license days of one plan, or top them up
 ///

@@ -2,12 +2,12 @@
 //! again after a restore. [`super::unsent`] explains why the code file has no column for it.
 
 use anyhow::Result;
-use ops_present::uploads::register_codes;
 use events::ids::CodeBatchId;
 use nodes_api::{CodeFound, Done, FindCode, PlainCode, RefusalCode, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{refusal_of, usage};
 use nodes_client::files::{read_text, write_secret};
+use ops_present::uploads::register_codes;
 use provisioning::codes::IssuedCodes;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};

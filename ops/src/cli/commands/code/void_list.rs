@@ -3,11 +3,11 @@
 use crate::cli::shared::lists::{self, Consent};
 use crate::cli::shared::options::Global;
 use anyhow::Result;
-use ops_present::exit_code::code_of;
-use ops_present::output::counted;
 use nodes_api::{Done, PlainCode, ROWS_MAX, RefusalCode, RowDone, RowsDone, VoidCode, VoidCodes, endpoints};
 use nodes_client::confirmation::Confirmation;
 use nodes_client::exit::{INTERRUPTED, REFUSED, answered, catch_refusal, in_words, refusal_of};
+use ops_present::exit_code::code_of;
+use ops_present::output::counted;
 use provisioning::codes::VoidOrder;
 use serde::Serialize;
 use zeroize::Zeroizing;

@@ -1,6 +1,5 @@
 //! `muster dev fleet`: many simulated terminals in one process.
 
-use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
 use anyhow::{Context as _, Result};
 use clap::Args;
@@ -8,13 +7,13 @@ use edge_agent::machine::Settings;
 use events::ids::{RegionName, SourceName};
 use indicatif::{ProgressBar, ProgressStyle};
 use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
+use ops_demo::fleet::{self, FleetConnection, FleetOptions, FleetReport, TerminalSpec};
 use provisioning::ceremony::load_cluster_public;
 use provisioning::codes::read_codes;
 use provisioning::lot::load_firmware;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use ops_demo::fleet::{self, FleetConnection, FleetOptions, FleetReport, TerminalSpec};
 
 /// Simulate many terminals over one NATS connection
 ///

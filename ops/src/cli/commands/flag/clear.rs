@@ -5,12 +5,12 @@ use crate::cli::shared::lists::{FlagResults, REQUESTS_AT_ONCE, print_selection, 
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
-use ops_present::output::{agrees, counted};
 use events::ids::FlagId;
 use futures::stream::{StreamExt as _, iter};
 use nodes_api::{ClearFlag, FlagPage, FlagQuery, RefusedStep, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{catch_refusal, usage};
+use ops_present::output::{agrees, counted};
 use std::pin::pin;
 
 /// Flags to clear between progress updates and checks for an interrupt.

@@ -3,17 +3,17 @@
 use super::ListArguments;
 use crate::cli::shared::moments::moment;
 use crate::cli::shared::options::Global;
-use ops_present::ocsf::{FindingEvent, detection_findings, findings_of_unknown_kind};
 use anyhow::Result;
 use clap::Args;
-use ops_present::moment::Moment;
-use ops_present::output::line;
 use events::ids::{ClusterId, LogIndex};
 use events::vocabulary::shared::FlagKind;
 use nodes_api::endpoint::Address;
 use nodes_api::{FlagPage, FlagQuery, endpoints};
 use nodes_client::Api;
 use nodes_client::unknown_kinds::read_known;
+use ops_present::moment::Moment;
+use ops_present::ocsf::{FindingEvent, detection_findings, findings_of_unknown_kind};
+use ops_present::output::line;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -4,15 +4,15 @@ use crate::cli::shared::moments::moment;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
+use events::vocabulary::shared::OperationKind;
+use nodes_api::{Month, ReportQuery, endpoints};
+use nodes_client::Api;
 use ops_present::moment::Moment;
 use ops_present::output::{Table, counted, thousands};
 use ops_present::times::now;
 use ops_present::views::month_report::{COLUMNS, FIGURES, name_of, shown, tables};
 use ops_present::views::report::{FindingSummary, LatestFinding, OrderSummary, Report, StepCounts, read};
 use ops_present::views::shared_properties::SharedProperty;
-use events::vocabulary::shared::OperationKind;
-use nodes_api::{Month, ReportQuery, endpoints};
-use nodes_client::Api;
 use projector::view::MonthReport;
 
 /// Summarize detections, automated responses and operator commands

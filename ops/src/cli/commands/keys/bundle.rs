@@ -7,10 +7,10 @@ use crate::cli::shared::options::{Global, Signature};
 use anyhow::{Context, Result};
 use clap::Subcommand;
 use data_encoding::HEXLOWER;
-use protocol::trust_bundle::{SignedBundle, TrustBundle};
 use nodes_api::{Base64, PublishBundle, endpoints};
 use nodes_client::exit::usage;
 use nodes_client::files::{read_bytes, write_public};
+use protocol::trust_bundle::{SignedBundle, TrustBundle};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 

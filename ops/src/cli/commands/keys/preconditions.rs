@@ -3,8 +3,6 @@
 use crate::cli::shared::lots;
 use crate::cli::shared::options::Global;
 use anyhow::{Context as _, Result};
-use ops_present::output::{counted, joined};
-use ops_present::views::health_issues::Survey;
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
 use nodes_api::authorizer_status::STATUS_INTERVAL;
@@ -12,8 +10,10 @@ use nodes_api::{AuthorizerView, KeyUse, LoadedKey, Status, TrustStatus, endpoint
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, UNREACHABLE, coded, usage};
 use nodes_client::stderr::say;
-use platform::key_fingerprints::fingerprints;
 use nodes_storage::key_usage::{file_needing, has_segments};
+use ops_present::output::{counted, joined};
+use ops_present::views::health_issues::Survey;
+use platform::key_fingerprints::fingerprints;
 use projector::features::KEY_ROTATION;
 use projector::view::{StationView, TrustCount};
 use std::path::PathBuf;

@@ -8,8 +8,6 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{ArgGroup, Subcommand};
-use ops_present::listing::pages;
-use ops_present::times::{self, TimeError, TimeRole, Unit, now};
 use events::ids::LicenseId;
 use events::span::SpanError;
 use events::time::{DAY_MILLIS, Timestamp};
@@ -18,6 +16,8 @@ use nodes_api::{SwitchLicense, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::Confirmation;
 use nodes_client::exit::usage;
+use ops_present::listing::pages;
+use ops_present::times::{self, TimeError, TimeRole, Unit, now};
 use projector::view::PaymentView;
 
 #[derive(Subcommand)]

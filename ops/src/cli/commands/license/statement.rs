@@ -3,14 +3,14 @@
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{ArgGroup, Args};
-use ops_present::listing::{Listing, pages};
-use ops_present::output::{Column, or_dash};
-use ops_present::views::ledger::{credit_text, hold_text, payment_text, status_text, term_summary};
-use ops_present::views::sales::entitlements_text;
 use events::ids::{DeviceId, LicenseId};
 use nodes_api::billing::{LicenseChanged, LicenseDetailsQuery};
 use nodes_api::endpoints;
 use nodes_client::Api;
+use ops_present::listing::{Listing, pages};
+use ops_present::output::{Column, or_dash};
+use ops_present::views::ledger::{credit_text, hold_text, payment_text, status_text, term_summary};
+use ops_present::views::sales::entitlements_text;
 use projector::view::LicenseDetails;
 
 /// Show a license's payments and holds, or list a customer's licenses

@@ -7,16 +7,16 @@ use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::when;
 use anyhow::Result;
 use clap::Args;
-use ops_present::times;
-use ops_present::times::now;
-use ops_present::views::ledger::hold_text;
-use ops_present::views::sales::{entitlements_text, license_status};
 use events::ids::{LicenseId, LogIndex};
 use events::time::Timestamp;
 use nodes_api::{ChangePlan, PauseLicense, UndoLicenseChange, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::Confirmation;
 use nodes_client::exit::{REFUSED, coded, usage};
+use ops_present::times;
+use ops_present::times::now;
+use ops_present::views::ledger::hold_text;
+use ops_present::views::sales::{entitlements_text, license_status};
 use projector::view::LicenseState;
 
 /// Change a license's plan and entitlements, immediately or on a date

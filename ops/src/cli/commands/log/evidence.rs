@@ -14,7 +14,6 @@ pub(crate) use prove::{ProveArguments, prove};
 
 use crate::cli::shared::options::Global;
 use anyhow::Result;
-use ops_present::output::{Format, line};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use events::identity::key::PublicKey;
 use events::json;
@@ -22,7 +21,8 @@ use events::keyring::ClusterPublic;
 use events::log::checkpoint::{Checkpoint, CheckpointError};
 use events::text::{bare, tidy};
 use nodes_client::exit::{CHECK_FAILED, USAGE, coded};
-use nodes_client::files::{read_text, read_verified, write_public};
+use nodes_client::files::{read_list, read_text, write_public};
+use ops_present::output::{Format, line};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
@@ -48,7 +48,7 @@ fn in_hexadecimal(text: &str) -> Option<Result<PublicKey>> {
 
 /// Reads a proof or a checkpoint, ignoring what editors and mail clients have added to the text.
 pub(crate) fn read_document(path: &Path) -> Result<String> {
-    let text = tidy(&read_verified(path)?);
+    let text = tidy(&read_list(path)?);
     if text.is_empty() { Err(coded(USAGE, format!("{} is empty", path.display()))) } else { Ok(text) }
 }
 

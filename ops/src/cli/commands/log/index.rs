@@ -1,25 +1,25 @@
 //! `muster log index`: builds the replay snapshots and hashes that let other commands read only part of a log.
 
-use ops_present::interrupt::Interrupt;
 use crate::cli::shared::moments::moment;
 use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
-use ops_present::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use ops_replay::{Moment, open_folders, read_keyring, starting_points, without_empty_archives};
-use ops_present::output::Table;
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use events::time::Timestamp;
 use nodes::history::{HistoryError, HistoryReader, SnapshotUpkeep};
 use nodes_client::exit::{CHECK_FAILED, coded};
-use platform::entropy::OsEntropy;
 use nodes_storage::LOG_FOLDER;
 use nodes_storage::disk::{Disk as _, OsDisk};
 use nodes_storage::log_reader::LogReader;
 use nodes_storage::node_history::NodeHistory;
 use nodes_storage::tree_index::{IndexWriter, TreeIndex};
+use ops_present::interrupt::Interrupt;
+use ops_present::output::Table;
+use ops_present::progress::Progress;
+use ops_replay::{Moment, open_folders, read_keyring, starting_points, without_empty_archives};
+use platform::entropy::OsEntropy;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! Verifies the snapshots next to a log: their authentication tags, their state, and that they belong to this log.
 
 use anyhow::Result;
-use ops_replay::audit::ExpectedHead;
 use events::keyring::Keyring;
 use nodes::applied_tree::split_frontier;
 use nodes_storage::SNAPSHOT_FOLDER;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::snapshot_file::examine;
+use ops_replay::audit::ExpectedHead;
 use projector::{Projector, SnapshotError};
 use std::path::Path;
 use std::sync::Arc;

@@ -3,10 +3,7 @@
 use super::LogArguments;
 use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
-use ops_present::progress::Progress;
 use anyhow::{Context as _, Result};
-use ops_replay::{horizon_of, open_logs, read_keyring};
-use ops_present::output::Table;
 use events::batch::{access, split_stamp};
 use events::ids::{ClusterId, LogIndex};
 use events::log::record::EntryBody;
@@ -14,6 +11,9 @@ use events::time::Timestamp;
 use events::vocabulary::Event;
 use nodes_client::exit::{CHECK_FAILED, answered};
 use nodes_storage::log_reader::{History, HistoryEntry, LogReport};
+use ops_present::output::Table;
+use ops_present::progress::Progress;
+use ops_replay::{horizon_of, open_logs, read_keyring};
 use serde::Serialize;
 use std::collections::BTreeMap;
 

@@ -3,13 +3,13 @@
 use super::{Gap, LogArguments, PrintedEntry};
 use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
-use ops_present::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use ops_replay::{BytesRead, Erasures, entries_end, horizon_of, open_log, read_keyring, refusal};
 use events::ids::LogIndex;
 use nodes_client::stderr::say;
 use nodes_storage::log_reader::{History, LogReader};
+use ops_present::progress::Progress;
+use ops_replay::{BytesRead, Erasures, entries_end, horizon_of, open_log, read_keyring, refusal};
 use std::collections::VecDeque;
 use std::time::Duration;
 

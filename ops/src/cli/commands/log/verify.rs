@@ -13,15 +13,9 @@ mod human;
 use crate::cli::commands::log::evidence::open_checkpoint;
 use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
-use ops_present::progress::Progress;
 use anyhow::Result;
 use clap::Args;
 use comparison::{NodeComparison, compare, statuses_with_digests};
-use ops_replay::audit::{Audit, ExpectedHead, HeadCheck};
-use ops_replay::{
-    Logs, Moment, Replay, Span, horizon_of, open_after_point, open_folders, read_keyring, starting_points,
-    without_empty_archives,
-};
 use data_encoding::BASE64;
 use events::ids::LogIndex;
 use events::keyring::Keyring;
@@ -39,6 +33,12 @@ use nodes_storage::gaps::{BACKFILL_FOLDER, read_skipped};
 use nodes_storage::horizon::read_record;
 use nodes_storage::replay_snapshots::OpenPoint;
 use nodes_storage::retention::{MANIFEST_FILE, MissingSegments, check_archive};
+use ops_present::progress::Progress;
+use ops_replay::audit::{Audit, ExpectedHead, HeadCheck};
+use ops_replay::{
+    Logs, Moment, Replay, Span, horizon_of, open_after_point, open_folders, read_keyring, starting_points,
+    without_empty_archives,
+};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -4,12 +4,9 @@
 //! cannot bootstrap a node a second time on an empty volume. `muster node --await-bootstrap` receives it over the API.
 
 use crate::cli::shared::answer::fields;
-use ops_present::interrupt::Interrupt;
 use crate::cli::shared::options::Global;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use ops_install::config::read_node_config;
-use ops_present::dirs::create_dir;
 use nodes::config::NodeConfig;
 use nodes_client::exit::{REFUSED, coded, usage};
 use nodes_client::stderr::say;
@@ -17,6 +14,9 @@ use nodes_storage::backup::RESTORING_FILE;
 use nodes_storage::bootstrap::{BIRTH_FILE, BootstrapFile};
 use nodes_storage::disk::{Disk as _, OsDisk};
 use nodes_storage::{LOG_FOLDER, segment_number_of};
+use ops_install::config::read_node_config;
+use ops_present::dirs::create_dir;
+use ops_present::interrupt::Interrupt;
 use provisioning::files::lock_folder;
 use std::fs::File;
 use std::io::IsTerminal as _;

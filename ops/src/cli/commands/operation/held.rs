@@ -4,12 +4,12 @@ use crate::cli::shared::lists::{Consent, FlagResults};
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
-use ops_present::listing::{Listing, pages};
-use ops_present::output::{Column, counted};
 use events::ids::FlagId;
 use events::vocabulary::shared::FlagKind;
 use nodes_api::{DropHeld, HeldQuery, HeldStepsAnswer, ReleaseHeld, endpoints};
 use nodes_client::exit::usage;
+use ops_present::listing::{Listing, pages};
+use ops_present::output::{Column, counted};
 use projector::HeldStep;
 
 /// Flags per request.

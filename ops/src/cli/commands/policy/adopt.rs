@@ -5,25 +5,25 @@ use crate::cli::shared::adoption::{
     Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet, set_of,
 };
 use crate::cli::shared::lots;
-use crate::cli::shared::ops_present::times::past_time;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::rule_files::read_policies;
-use ops_present::honest_fleet::HonestFleet;
-use ops_present::scenarios::at;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
-use ops_present::output::{Format, counted, joined, line};
-use ops_present::views::scenarios::steps_in_words;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
 use nodes_api::{AdoptPolicies, Done, PolicyReport, PolicyText, TryScenarios, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, answered, in_words};
+use ops_present::honest_fleet::HonestFleet;
+use ops_present::output::{Format, counted, joined, line};
+use ops_present::scenarios::at;
+use ops_present::times::past_time;
+use ops_present::views::scenarios::steps_in_words;
+use ops_simulation::Rules;
 use projector::AdoptionPreview;
 use projector::policy::{Policy, PolicyTargets};
 use projector::scenario::{BackTestReport, ScenarioSet, Status};
 use serde::Serialize;
-use ops_simulation::Rules;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -203,7 +203,7 @@ fn fields(policies: &[Policy]) -> BTreeMap<String, Fields> {
     let fields = |policy: &Policy| {
         let steps = policy.ladder.iter().zip(1..);
         let steps = steps.map(|(rung, at)| (format!("step {at}"), rung.to_string()));
-        let quiet = humantime::format_duration(Duration::from_millis(policy.quiet_ms)).to_string();
+        let quiet = events::span::millis_in_words(policy.quiet_ms);
         let others = [("quiet", quiet), ("simulate", policy.simulate.to_string())];
         let when = [("when".to_owned(), human_when(policy))].into_iter();
         when.chain(steps).chain(others.map(|(field, value)| (field.to_owned(), value))).collect()

@@ -9,11 +9,11 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::time_text::when;
 use anyhow::Result;
 use clap::Args;
+use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
+use nodes_client::files::load_toml;
 use ops_replay::differences::{Differences, FactChange, StateSummary, between, of_logs};
 use ops_replay::what_if::of_settings;
 use ops_replay::{Moment, Span};
-use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
-use nodes_client::files::load_toml;
 use projector::settings::Settings;
 use std::path::{Path, PathBuf};
 
@@ -54,7 +54,9 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> 
     let (differences, folders) = match comparison {
         Comparison::Moments(from, to) => {
             let (mut replay, mut progress) = files.open(global, Span::at(from))?;
-            let differences = between(&mut replay, from, to, |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?;
+            let differences = between(&mut replay, from, to, |replay| {
+                progress.read(replay.bytes_passed(), replay.state().applied())
+            })?;
             progress.end();
             warn_of_damage(&replay.compensated_damage());
             (differences, false)
@@ -63,7 +65,9 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> 
             let (mut left, mut progress) = files.open_these(global, &[from], span)?;
             let (mut right, _) = files.open_these(global, &[to], span)?;
 
-            let differences = of_logs(&mut left, &mut right, until, |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?;
+            let differences = of_logs(&mut left, &mut right, until, |replay| {
+                progress.read(replay.bytes_passed(), replay.state().applied())
+            })?;
             progress.end();
             (differences, true)
         }
@@ -71,11 +75,15 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &DiffArguments) -> 
             let (mut left, mut progress) = files.open(global, span)?;
             let mut right = left.follower();
             if arguments.since.is_some() || left.started_after.is_some() {
-                left.run_before(span, |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?;
+                left.run_before(span, |replay| {
+                    progress.read(replay.bytes_passed(), replay.state().applied())
+                })?;
                 right = right.after(left.state().clone());
             }
             let (mut left, mut right) = (left.under(*from), right.under(*to));
-            let differences = of_settings(&mut left, &mut right, until, |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?;
+            let differences = of_settings(&mut left, &mut right, until, |replay| {
+                progress.read(replay.bytes_passed(), replay.state().applied())
+            })?;
             progress.end();
             warn_of_damage(&left.compensated_damage());
             (differences, false)

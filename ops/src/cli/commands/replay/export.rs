@@ -1,20 +1,20 @@
 //! `muster replay export`: exports tables for other programs.
 
 use super::{human_skipped, skipped_in_words};
-use ops_present::interrupt::Interrupt;
 use crate::cli::shared::log_files::{Files, warn_of_damage};
 use crate::cli::shared::moments::{moment, until};
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use ops_replay::export::{Export, FileFormat, Filter, Table};
-use ops_replay::{Moment, Replay, Span};
-use ops_present::times::DAY_MILLIS;
 use events::ids::{DeviceId, LogIndex};
 use events::vocabulary::Event;
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use nodes_client::exit::{USAGE, coded};
 use nodes_client::stderr::say;
+use ops_present::interrupt::Interrupt;
+use ops_present::times::DAY_MILLIS;
+use ops_replay::export::{Export, FileFormat, Filter, Table};
+use ops_replay::{Moment, Replay, Span};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io::BufWriter;

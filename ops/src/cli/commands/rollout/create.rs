@@ -4,13 +4,15 @@ use super::plan::PlanArguments;
 use super::{phase_lines, time_lines};
 use crate::cli::shared::lists::{Consent, ROWS_UNASKED_MAX};
 use crate::cli::shared::options::{Global, Signature};
-use ops_present::rollouts::phases::{Phases, parse_permille, parse_phases, percent};
-use ops_present::rollouts::{FAILURE_PERMILLE, PER_MINUTE_MAX, SAMPLE_MIN, SUCCESS_PERMILLE, SignedFiles, start};
 use anyhow::Result;
 use clap::Args;
-use ops_present::times;
 use events::vocabulary::update::RolloutRules;
 use nodes_api::CreateUpdate;
+use ops_present::rollouts::phases::{Phases, parse_permille, parse_phases, percent};
+use ops_present::rollouts::{
+    FAILURE_PERMILLE, PER_MINUTE_MAX, SAMPLE_MIN, SUCCESS_PERMILLE, SignedFiles, start,
+};
+use ops_present::times;
 use provisioning::ceremony::load_update_public;
 use std::path::PathBuf;
 

@@ -3,16 +3,16 @@
 use crate::cli::shared::lists::{Consent, ROWS_UNASKED_MAX};
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::when;
-use ops_present::device_list::DeviceList;
-use ops_present::rollouts::{failures, last_words, obstacle, pending};
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use ops_present::listing::pages;
-use ops_present::output::{Format, Table, name_of, or_dash, table, thousands};
 use events::ids::{DeviceId, RolloutId};
 use events::time::Timestamp;
 use nodes_api::{AskUpdateDevices, ChangeGroup, DeviceGroups, Done, GroupQuery, UpdateDevices, endpoints};
 use nodes_client::exit::usage;
+use ops_present::device_list::DeviceList;
+use ops_present::listing::pages;
+use ops_present::output::{Format, Table, name_of, or_dash, table, thousands};
+use ops_present::rollouts::{failures, last_words, obstacle, pending};
 use projector::view::{RolloutDeviceState, RolloutDeviceView, RolloutEnding, RolloutStatus, RolloutView};
 use std::path::PathBuf;
 

@@ -1,17 +1,17 @@
 //! Flags for the plan of a rollout: which devices get it first, and when terminals may install it.
 
 use crate::cli::shared::durations;
-use ops_present::device_list::DeviceList;
-use ops_present::rollouts::parse_time;
-use ops_present::rollouts::windows::{minute, read_windows};
 use anyhow::Result;
 use clap::Args;
-use ops_present::times::Unit;
 use events::ids::DeviceId;
 use events::text::is_dash;
 use events::time::Timestamp;
 use events::vocabulary::rollout::UpdateWindow;
 use nodes_api::PlanUpdate;
+use ops_present::device_list::DeviceList;
+use ops_present::rollouts::parse_time;
+use ops_present::rollouts::windows::{minute, read_windows};
+use ops_present::times::Unit;
 use std::path::PathBuf;
 
 #[derive(Args)]

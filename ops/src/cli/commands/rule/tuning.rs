@@ -31,9 +31,9 @@ pub(super) fn withdrawn(active: &ScenarioSet) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ops_replay::{open_logs, read_keyring};
     use events::vocabulary::Event;
     use nodes_storage::backup::events_of;
+    use ops_replay::{open_logs, read_keyring};
     use std::path::PathBuf;
 
     /// The defaults of each recorded release, as its cluster adopted them at its start.

@@ -5,12 +5,12 @@ use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::end;
 use anyhow::Result;
 use clap::Args;
-use ops_present::listing::{Listing, pages};
-use ops_present::output::Column;
-use ops_present::times;
 use events::ids::SourceId;
 use nodes_api::{BanSource, UnbanSource, endpoints};
 use nodes_client::exit::usage;
+use ops_present::listing::{Listing, pages};
+use ops_present::output::Column;
+use ops_present::times;
 use projector::view::BanView;
 
 /// Ban a source on all nodes and close its connections

@@ -4,8 +4,8 @@ use super::FolderArgument;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use ops_install::nats::Registry;
 use events::span::{self, Unit};
+use ops_install::nats::Registry;
 
 /// Set how long a connection may be idle before the NATS server pings it
 ///

@@ -3,10 +3,10 @@
 use crate::cli::shared::options::{Global, keyring_path};
 use anyhow::Result;
 use clap::Args;
-use ops_install::cluster::{RotatedNats, instructions, rotate_nats};
-use ops_replay::read_keyring;
-use ops_present::output::joined;
 use nodes_client::context::Context;
+use ops_install::cluster::{RotatedNats, instructions, rotate_nats};
+use ops_present::output::joined;
+use ops_replay::read_keyring;
 use platform::entropy::OsEntropy;
 use std::path::PathBuf;
 

@@ -3,16 +3,16 @@
 use super::terminal::parse_kind_and;
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use ops_present::progress::Progress;
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use ops_present::output::{counted, lines_in_words, shell_word};
-use ops_present::times::now;
 use events::identity::otp::{OtpRecord, SLOT_BYTES};
 use events::vocabulary::shared::ComponentKind;
 use nodes_client::exit::usage;
 use nodes_client::files::{read_list, write_secret};
 use nodes_client::stderr::say;
+use ops_present::output::{counted, lines_in_words, shell_word};
+use ops_present::progress::Progress;
+use ops_present::times::now;
 use platform::entropy::{EntropyRng, OsEntropy};
 use provisioning::files::secret_folder;
 use provisioning::otp::{FileOtp, OtpMemory};
@@ -62,7 +62,8 @@ pub(super) fn run(global: &Global, arguments: &RecordsArguments) -> Result<()> {
     secret_folder(out)?;
     let index_file = out.join(INDEX);
     let mut index = earlier_rows(&index_file)?;
-    let (mut progress, mut elsewhere) = (Progress::counting(global.format(), false, boards.len() as u64), Vec::new());
+    let (mut progress, mut elsewhere) =
+        (Progress::counting(global.format(), false, boards.len() as u64), Vec::new());
     for (done, ListedBoard { line, name, fingerprint }) in boards.iter().enumerate() {
         let mut file = file_name(name);
         let mut slot = FileOtp::new(out.join(&file), SLOT_BYTES);

@@ -2,13 +2,13 @@
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use ops_present::components::{SLOT_BYTES, Value, fingerprint_of, read_values, read_values_on};
-use ops_present::exit_code::check_failed;
 use events::identity::hardware_key::HardwareKey;
 use events::identity::otp::{FuseSecret, RECORD_BYTES};
 use events::vocabulary::shared::ComponentKind;
 use nodes_client::exit::usage;
 use nodes_client::stderr::say;
+use ops_present::components::{SLOT_BYTES, Value, fingerprint_of, read_values, read_values_on};
+use ops_present::exit_code::check_failed;
 use platform::entropy::{EntropyRng, OsEntropy};
 use provisioning::otp::{Board, FileOtp, Host, NvmemOtp, OtpMemory, ThisMachine};
 use provisioning::station::{Memory, Spellings, Station, Terminal, VerifiedUnit};

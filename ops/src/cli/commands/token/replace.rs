@@ -4,8 +4,8 @@ use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use ops_install::cluster::{ReplacedToken, instructions, replace_token};
 use nodes_client::exit::usage;
+use ops_install::cluster::{ReplacedToken, instructions, replace_token};
 use platform::entropy::OsEntropy;
 use std::path::PathBuf;
 

@@ -24,12 +24,12 @@ use crate::authorizer::{Fleet, cores};
 use crate::machine::Machine;
 use crate::{Plan, own_folder};
 use anyhow::{Context as _, Result};
+use ops_demo::ports;
+use ops_demo::service::AuthorizerProcess;
 use serde::Serialize;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use ops_demo::ports;
-use ops_demo::service::AuthorizerProcess;
 
 /// The zombies together ask for this multiple of the API's capacity.
 const OVERLOAD_FACTOR: u32 = 10;

@@ -9,11 +9,11 @@ use crate::authorizer::{HIGH_LIMIT, cores};
 use crate::report::median;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use ops_demo::service::AuthorizerProcess;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use ops_demo::service::AuthorizerProcess;
 
 const ORIGIN_BODY: &str = r#"{"id":4711,"status":"booked"}"#;
 const LIMITS: &str = r#"

@@ -7,11 +7,11 @@ use crate::authorizer::credentials::Player;
 use crate::report::{millis, percentile};
 use anyhow::Result;
 use events::time::Timestamp;
+use ops_demo::wait;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
-use ops_demo::wait;
 use tokio::time::sleep;
 
 const SALE: &str = r#"{"items":[{"sku":"4006381333931","quantity":1}],"total":199}"#;

@@ -1,9 +1,9 @@
 //! `muster-lab link`: simulates distant regions on one machine.
 
-use ops_present::times;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use nodes_client::exit::usage;
+use ops_present::times;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};

@@ -1,13 +1,13 @@
 //! `muster-lab make-log`: generates a log for benchmarks.
 
-use ops_present::interrupt::Interrupt;
-use ops_present::output::Format;
-use ops_present::progress::Progress;
-use ops_present::times;
 use anyhow::Result;
 use clap::Args;
 use events::limits::SEGMENT_BYTES_TARGET;
 use events::time::Timestamp;
+use ops_present::interrupt::Interrupt;
+use ops_present::output::Format;
+use ops_present::progress::Progress;
+use ops_present::times;
 use std::path::PathBuf;
 use tests_lab::generated::{BEGIN, GeneratedLog, LogPlan, LogProgress, make};
 

@@ -1,16 +1,16 @@
 //! `muster-lab redteam`: tests muster's detection with attacks.
 
-use ops_present::output::Format;
-use ops_present::progress::Progress;
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use ops_present::output::Table;
-use ops_present::times::now;
 use events::vocabulary::shared::FlagKind;
 use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
+use ops_demo::programs::Fetch;
+use ops_present::output::Format;
+use ops_present::output::Table;
+use ops_present::progress::Progress;
+use ops_present::times::now;
 use serde::Serialize;
 use std::path::PathBuf;
-use ops_demo::programs::Fetch;
 use tests_lab::redteam::service::{self, ServiceCase};
 use tests_lab::redteam::{self, Attack, ClusterPlan, attacks, delay, farms};
 

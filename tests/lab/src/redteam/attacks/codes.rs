@@ -1,11 +1,11 @@
 //! Attacks that guess or reuse activation codes.
 
-use ops_demo::attacker::{Connection, ScriptedTerminal, SessionAnswer};
 use crate::redteam::gains;
 use crate::redteam::trial::{Trial, refused};
 use anyhow::{Result, ensure};
 use events::vocabulary::rejection::RejectionReason::CodeRefused;
 use futures::future::try_join_all;
+use ops_demo::attacker::{Connection, ScriptedTerminal, SessionAnswer};
 use std::time::Duration;
 
 /// Terminals that guess codes.

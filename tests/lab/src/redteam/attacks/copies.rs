@@ -2,14 +2,14 @@
 //! determine which one is the original.
 
 use super::network;
-use ops_demo::attacker::{Connection, ScriptedTerminal};
-use ops_demo::fleet::task::{Login, SimulatedFleet};
 use crate::redteam::environment::{Victim, login_of};
 use crate::redteam::trial::Trial;
 use anyhow::{Context as _, Result, ensure};
-use protocol::envelope::SuiteSet;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::shared::{Factors, Legitimacy};
+use ops_demo::attacker::{Connection, ScriptedTerminal};
+use ops_demo::fleet::task::{Login, SimulatedFleet};
+use protocol::envelope::SuiteSet;
 use std::time::Duration;
 
 /// How long the copy waits.

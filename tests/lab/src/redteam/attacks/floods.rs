@@ -1,14 +1,14 @@
 //! Attacks with more messages or connections than allowed.
 
-use ops_demo::attacker::{Connection, ScriptedTerminal};
 use crate::redteam::gains;
 use crate::redteam::trial::{Trial, refused};
-use ops_demo::wait;
 use anyhow::{Context as _, Result};
 use async_nats::Client;
 use async_nats::connection::State;
 use events::vocabulary::rejection::RejectionReason::{Malformed, RateExceeded};
 use nodes::bus::subject::UpKind;
+use ops_demo::attacker::{Connection, ScriptedTerminal};
+use ops_demo::wait;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 

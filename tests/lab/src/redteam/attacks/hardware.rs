@@ -1,16 +1,16 @@
 //! Attacks with copied boards and records, and with the secret in a lot's firmware.
 
 use super::network;
-use ops_demo::fleet::task::Login;
 use crate::redteam::trial::Trial;
 use anyhow::{Context as _, Result};
-use protocol::envelope::TamperReport;
 use events::vocabulary::rejection::TamperReason;
 use events::vocabulary::shared::FlagKind;
 use nodes::bus::subject::UpKind;
+use ops_demo::fleet::task::Login;
 use platform::entropy::{Entropy as _, OsEntropy};
 use projector::Projector;
 use projector::view::FlagSubject;
+use protocol::envelope::TamperReport;
 
 pub async fn altered_record(trial: &mut Trial<'_>) -> Result<()> {
     let lot = trial.environment.lot(2).await?;

@@ -1,14 +1,14 @@
 //! Attacks with captured, forged or outdated messages, which are evidence only against the connection.
 
-use ops_demo::cluster::tap::CapturedHeartbeat;
 use crate::redteam::trial::Trial;
-use ops_demo::wait;
 use anyhow::{Context as _, Result};
-use protocol::envelope::SuiteSet;
 use events::ids::DeviceId;
 use events::vocabulary::rejection::RejectionReason::{Downgrade, NotAuthentic, Replayed};
 use events::vocabulary::shared::OperationKind;
 use nodes::bus::subject::UpKind;
+use ops_demo::cluster::tap::CapturedHeartbeat;
+use ops_demo::wait;
+use protocol::envelope::SuiteSet;
 use std::time::Duration;
 
 const CAPTURED_WITHIN: Duration = Duration::from_secs(20);

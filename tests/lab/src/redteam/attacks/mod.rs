@@ -10,9 +10,9 @@ mod simulators;
 mod terminals;
 
 use super::Attack;
-use ops_demo::attacker::{Connection, ScriptedTerminal, SessionAnswer};
 use anyhow::{Result, ensure};
 use events::vocabulary::shared::FlagKind;
+use ops_demo::attacker::{Connection, ScriptedTerminal, SessionAnswer};
 use std::net::{IpAddr, Ipv4Addr};
 
 /// A local address in a separate network, for an attacker at another place.

@@ -1,13 +1,13 @@
 //! Attacks with copied terminals that run on other machines.
 
 use super::{boot_twice, network};
-use ops_demo::attacker::{Connection, ScriptedTerminal};
 use crate::redteam::gains;
 use crate::redteam::trial::Trial;
 use anyhow::Result;
-use protocol::envelope::SuiteSet;
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::shared::OperationKind;
+use ops_demo::attacker::{Connection, ScriptedTerminal};
+use protocol::envelope::SuiteSet;
 use std::time::Duration;
 
 /// Longer than the time that a terminal has for a challenge.

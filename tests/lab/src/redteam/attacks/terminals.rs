@@ -1,13 +1,13 @@
 //! Attacks in which the attacker manipulates individual terminals.
 
 use super::network;
-use ops_demo::attacker::{Connection, ScriptedTerminal};
 use crate::redteam::gains;
 use crate::redteam::trial::Trial;
 use anyhow::{Result, ensure};
 use events::ids::RegionName;
 use events::vocabulary::shared::OperationKind;
 use futures::future::try_join_all;
+use ops_demo::attacker::{Connection, ScriptedTerminal};
 use std::time::Duration;
 
 /// Longer than the time after which a terminal counts as silent.

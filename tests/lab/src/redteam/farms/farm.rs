@@ -3,8 +3,8 @@
 use super::terminal::{Network, Terminal};
 use super::town::{FARM_MAX, Town, network};
 use events::ids::DeviceId;
-use serde::Serialize;
 use ops_simulation::Chance;
+use serde::Serialize;
 
 const HOUR: u64 = 3_600_000;
 /// The minimum number of terminals in a farm.

@@ -7,8 +7,8 @@ use anyhow::Result;
 use events::ids::{AddressDigest, CodeDigest, DeviceId, Epoch, Slot, SourceId};
 use events::vocabulary::shared::ComponentKind;
 use events::vocabulary::{ConnectionSeen, DeviceActivated, Event, HeartbeatObserved, SessionResumed};
-use projector::{HeardHeader, HeartbeatStatus, Judgement, Outcome, Projector};
 use ops_simulation::Chance;
+use projector::{HeardHeader, HeartbeatStatus, Judgement, Outcome, Projector};
 
 /// The digest of the network that a terminal connects from.
 pub(super) type Network = [u8; AddressDigest::BYTES];

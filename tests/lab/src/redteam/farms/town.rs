@@ -8,8 +8,8 @@ use anyhow::{Result, ensure};
 use events::ids::{GATE, SourceId};
 use events::time::DAY_MILLIS;
 use events::vocabulary::{Event, PoliciesAdopted, ScenariosAdopted};
-use projector::{Outcome, policy, scenario};
 use ops_simulation::Chance;
+use projector::{Outcome, policy, scenario};
 use std::ops::Range;
 
 /// The number of sites of each type, and the range of terminals per site. Each site has one address.

@@ -7,10 +7,10 @@ use crate::generated::factory;
 use anyhow::Result;
 use events::ids::{AddressDigest, DeviceId};
 use events::vocabulary::shared::{ComponentKind, FlagKind};
+use ops_simulation::Chance;
 use projector::Flag;
 use projector::view::FlagSubject;
 use serde::Serialize;
-use ops_simulation::Chance;
 use std::collections::BTreeSet;
 
 pub(super) const DAYS: u64 = 14;

@@ -8,9 +8,9 @@ use events::ids::{AddressDigest, DeviceId};
 use events::time::Timestamp;
 use events::vocabulary::Event;
 use events::vocabulary::authorizer::UsageEntry;
+use ops_simulation::{Chance, DrivenFleet, Identity, Rules};
 use projector::Flag;
 use projector::view::{FlagSubject, ServiceReason};
-use ops_simulation::{Chance, DrivenFleet, Identity, Rules};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
 

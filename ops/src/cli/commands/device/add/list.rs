@@ -2,11 +2,11 @@
 
 use crate::cli::shared::lists::read_rows;
 use anyhow::{Result, ensure};
-use ops_install::enrollment::{Link, Request};
 use events::limits::NAMING_CHARS_MAX;
 use events::text::bare;
 use nodes_client::exit::usage;
 use nodes_client::files::read_list;
+use ops_install::enrollment::{Link, Request};
 use provisioning::table::{self, Row};
 use std::collections::BTreeSet;
 use std::path::Path;

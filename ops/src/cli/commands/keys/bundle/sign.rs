@@ -3,13 +3,13 @@
 use crate::cli::shared::options::Global;
 use anyhow::{Result, ensure};
 use clap::Args;
-use ops_present::times::now;
 use events::ids::RegionName;
-use protocol::trust_bundle::{BundleError, RegionEndpoints, TrustBundle};
 use nodes::certificate_ends::Validity;
 use nodes_client::exit::usage;
 use nodes_client::files::load_toml;
 use nodes_client::stderr::say;
+use ops_present::times::now;
+use protocol::trust_bundle::{BundleError, RegionEndpoints, TrustBundle};
 use provisioning::ceremony::{load_cluster_public, load_update_key};
 use reqwest::Url;
 use serde::Deserialize;

@@ -6,9 +6,9 @@ use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
-use ops_replay::read_keyring;
 use nodes_api::{SignCheckpoint, endpoints};
 use nodes_client::exit::{REFUSED, coded};
+use ops_replay::read_keyring;
 use std::path::PathBuf;
 
 /// Sign a checkpoint: the number of committed entries and their Merkle root

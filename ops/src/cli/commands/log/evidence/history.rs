@@ -1,9 +1,7 @@
 //! Provides the Merkle tree of a log that is read from data directories.
 
 use crate::cli::shared::options::Global;
-use ops_present::progress::Progress;
 use anyhow::Result;
-use ops_replay::{Logs, Moment, open_folders, without_empty_archives};
 use events::ids::LogIndex;
 use events::keyring::Keyring;
 use nodes_client::exit::{CHECK_FAILED, coded};
@@ -11,6 +9,8 @@ use nodes_storage::disk::OsDisk;
 use nodes_storage::log_reader::{EntryLocation, LogReader};
 use nodes_storage::retention::MANIFEST_FILE;
 use nodes_storage::tree_index::{EntrySink, HistorySource, LogTree, TreeError, TreeIndex};
+use ops_present::progress::Progress;
+use ops_replay::{Logs, Moment, open_folders, without_empty_archives};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -68,7 +68,9 @@ impl HistorySource for &FolderHistory<'_> {
             Logs::new(readers).needed_until(Moment::Index(*span.end())).starting_at(*span.start(), hint);
         // Only a scan to the end of the log can be slow, and that happens only without an index.
         let mut progress = match *span.end() {
-            LogIndex::MAX => Some(Progress::new(self.global, self.shows_progress, logs.bytes_total()?)),
+            LogIndex::MAX => {
+                Some(Progress::new(self.global.format(), self.shows_progress, logs.bytes_total()?))
+            }
             _ => None,
         };
         while let Some(entry) = logs.next_entry()? {

@@ -4,10 +4,8 @@ use super::history::{FolderHistory, not_proven};
 use super::{open_note, put, read_document};
 use crate::cli::shared::options;
 use crate::cli::shared::options::Global;
-use ops_present::progress::Progress;
 use anyhow::Result;
 use clap::Args;
-use ops_replay::{Erasures, Moment, Span, items_about, open_replay, read_keyring};
 use events::ids::{DeviceId, LogIndex};
 use events::keyring::Keyring;
 use events::keyring::rotation::KeyList;
@@ -16,6 +14,8 @@ use events::log::checkpoint_keys::CheckpointKeys;
 use events::log::prover::ProofRequest;
 use nodes_api::{AskProof, endpoints};
 use nodes_client::exit::{CHECK_FAILED, USAGE, coded};
+use ops_present::progress::Progress;
+use ops_replay::{Erasures, Moment, Span, items_about, open_replay, read_keyring};
 use std::path::{Path, PathBuf};
 
 /// Create an inclusion proof for a log entry or item, or a consistency proof since a checkpoint

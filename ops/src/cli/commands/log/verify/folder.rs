@@ -1,10 +1,7 @@
 //! Checks the files of one directory: frames, the order of the entries, and that each can be read.
 
 use crate::cli::commands::log::PrintedEntry;
-use ops_present::progress::Progress;
 use anyhow::Result;
-use ops_replay::audit::sizes_in;
-use ops_replay::{BytesRead, entries_end};
 use events::ids::{ClusterId, LogIndex, NodeId};
 use events::keyring::Keyring;
 use nodes_storage::disk::OsDisk;
@@ -14,6 +11,9 @@ use nodes_storage::horizon::{HorizonStore, read_record};
 use nodes_storage::log_reader::{History, LogReader};
 use nodes_storage::retention::{EXPIRED_FILE, MissingSegments};
 use nodes_storage::{LOG_FOLDER, notes};
+use ops_present::progress::Progress;
+use ops_replay::audit::sizes_in;
+use ops_replay::{BytesRead, entries_end};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
