@@ -20,6 +20,7 @@
 //! - `Unavailable` means that the batch was certainly not proposed, `Unknown` that it may have been.
 //! - Batches in one sequence are proposed one at a time, since the projector treats a lower number as a duplicate.
 
+use projector::Projector;
 use crate::clock_guard::ClockGuard;
 use crate::fence::{Closed, Fence};
 pub use crate::peers::ProposeError;
@@ -36,11 +37,10 @@ use events::ids::NodeId;
 use events::limits::LOG_PAUSE_MILLIS;
 use events::vocabulary::Event;
 use futures::future::BoxFuture;
-use platform::entropy::Entropy;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
-use projector::Projector;
+use platform::entropy::Entropy;
 use projector::outcome::Outcomes;
 use std::sync::Arc;
 use std::time::Duration;

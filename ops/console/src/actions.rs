@@ -1,5 +1,6 @@
 //! Handles form submissions. Each handler calls the operator API and redirects to a page that shows the result.
 
+use ops_present::output::joined;
 use super::customer_actions;
 use super::form::Form;
 use super::pages::cases::{SHOWN, cases_address};
@@ -10,10 +11,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::response::Redirect;
-use ops_present::exit_code::code_of;
-use ops_present::output::joined;
-use ops_present::views::cases::{PendingDecisions, Selection, group_contents, left_undecided, still_upheld, waiting};
-use ops_present::views::scenarios::{adopted_at, in_force};
 use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, LogIndex, RolloutId, SourceId};
 use events::vocabulary::policy::Decision;
@@ -25,6 +22,9 @@ use nodes_api::{
     StepDecision, SwitchUpdate, UnbanSource, endpoints,
 };
 use nodes_client::exit::REFUSED;
+use ops_present::exit_code::code_of;
+use ops_present::views::cases::{PendingDecisions, Selection, group_contents, left_undecided, still_upheld, waiting};
+use ops_present::views::scenarios::{adopted_at, in_force};
 use projector::{CaseStatus, CaseView};
 
 /// The number of concurrent requests for decisions. A node allows each caller only a few.

@@ -1,12 +1,12 @@
 //! Handles the forms about a customer.
 
+use ops_present::views::erasure::erasure_warnings;
 use super::actions::signature;
 use super::device_actions::meant;
 use super::form::Form;
 use super::pages::customer::customer_of;
 use super::{Console, Notice};
 use anyhow::{Result, ensure};
-use ops_present::views::erasure::erasure_warnings;
 use nodes_api::billing::CreateLicense;
 use nodes_api::{CustomerErasure, EraseCustomer, endpoints};
 use projector::names::same;

@@ -1,5 +1,6 @@
 //! Handles the form that changes a selection of licenses or codes.
 
+use ops_present::impact::dry_run;
 use super::actions::signature;
 use super::form::Form;
 use super::pages::customer::customer_of;
@@ -9,16 +10,15 @@ use super::pages::sale::{ADD_DAYS, SHOWN, reference_of};
 use super::time_zone::future_date;
 use super::{Console, Notice};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use ops_present::impact::dry_run;
+use events::ids::LicenseId;
+use nodes_api::billing::{LicenseDetailsQuery, LicenseResult, PaymentRow, RecordPayments};
+use nodes_api::{ChangeLicenses, LicenseAction, LicenseRow, ROWS_MAX, RowDone, endpoints};
+use nodes_client::confirmation::{Confirmation, Stop, as_one_list, note};
 use ops_present::listing::pages;
 use ops_present::output::counted;
 use ops_present::times::{self, TimeRole};
 use ops_present::views::ledger::has_ended;
 use ops_present::views::sales::{Sale, Serials, is_included, left_out};
-use events::ids::LicenseId;
-use nodes_api::billing::{LicenseDetailsQuery, LicenseResult, PaymentRow, RecordPayments};
-use nodes_api::{ChangeLicenses, LicenseAction, LicenseRow, ROWS_MAX, RowDone, endpoints};
-use nodes_client::confirmation::{Confirmation, Stop, as_one_list, note};
 use projector::view::{Impact, LicenseTerm};
 use std::collections::BTreeMap;
 

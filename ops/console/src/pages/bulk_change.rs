@@ -7,23 +7,18 @@ use super::{Page, page};
 use crate::bulk_change_actions::ASKED;
 use crate::{Console, Shared};
 use axum::extract::{Path, State};
-use axum::response::Html;
-use ops_present::output::name_of;
+use axum::response::Html as Document;
 use events::ids::LogIndex;
 use events::time::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use nodes_api::{BulkChangeQuery, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::warnings;
+use ops_present::output::name_of;
 use projector::view::{BulkChangeStatus, BulkChangeStep, BulkChangeView, Impact};
 
 /// The confirmation page. `form` is the encoded original form, and the confirmation is posted to the same `path`.
-pub(crate) fn question(
-    console: &Console,
-    impact: &Impact,
-    path: &str,
-    form: &str,
-) -> Html<String> {
+pub(crate) fn question(console: &Console, impact: &Impact, path: &str, form: &str) -> Document<String> {
     let button = if impact.needs_second_person { "Request approval" } else { "Apply the change" };
     let main = html! {
         div.alone {
@@ -54,7 +49,7 @@ pub(crate) async fn show(State(console): Shared, Path(id): Path<LogIndex>) -> Pa
     Ok(page(&console, "/cases", &format!("Bulk change {id}"), &main))
 }
 
-fn screen(change: &BulkChangeView, labels: &Labels, forms: &Forms) -> Markup {
+fn screen(change: &BulkChangeView, labels: &Labels, forms: &Forms) -> Html {
     let step = |name: &str, BulkChangeStep { by, reason, at }: &BulkChangeStep| {
         html! { dt { (name) } dd { (time(*at)) " by " strong { (by) } ": " (reason) } }
     };
@@ -97,7 +92,7 @@ pub(super) async fn read(api: &Api, only_current: bool, limit: usize) -> Vec<Bul
 }
 
 /// The changes that are pending or can be undone, each with its buttons.
-pub(super) fn current(changes: &[BulkChangeView], forms: &Forms, now: Timestamp) -> Markup {
+pub(super) fn current(changes: &[BulkChangeView], forms: &Forms, now: Timestamp) -> Html {
     html! {
         @if !changes.is_empty() {
             ul.troubles aria-label="Bulk changes" {
@@ -113,7 +108,7 @@ pub(super) fn current(changes: &[BulkChangeView], forms: &Forms, now: Timestamp)
     }
 }
 
-pub(super) fn list(changes: &[BulkChangeView], forms: &Forms, now: Timestamp) -> Markup {
+pub(super) fn list(changes: &[BulkChangeView], forms: &Forms, now: Timestamp) -> Html {
     let row = |change: &BulkChangeView| {
         html! {
             tr {
@@ -123,7 +118,7 @@ pub(super) fn list(changes: &[BulkChangeView], forms: &Forms, now: Timestamp) ->
                 td.free.minor { (change.asked.by) ": " (change.asked.reason) }
                 td {
                     @let undo = buttons(change, forms);
-                    @if change.can_be_undone && !undo.0.is_empty() { details { summary { "Undo" } (undo) } }
+                    @if change.can_be_undone && !undo.clone().into_string().is_empty() { details { summary { "Undo" } (undo) } }
                 }
             }
         }
@@ -147,7 +142,7 @@ pub(super) fn says(change: &BulkChangeView) -> String {
     }
 }
 
-fn buttons(change: &BulkChangeView, forms: &Forms) -> Markup {
+fn buttons(change: &BulkChangeView, forms: &Forms) -> Html {
     let may = |action: &str| change.actions.iter().flatten().any(|it| it == action);
     let [reject, confirm, undo] = ["reject", "confirm", "undo"].map(may);
     let id = format!("large-change-{}", change.id);
@@ -164,15 +159,15 @@ fn buttons(change: &BulkChangeView, forms: &Forms) -> Markup {
     }
 }
 
-fn warning_list(impact: &Impact) -> Markup {
+fn warning_list(impact: &Impact) -> Html {
     html! { @for warning in warnings(impact) { p { (sentence(&warning)) } } }
 }
 
-fn link(change: &BulkChangeView, text: &str) -> Markup {
+fn link(change: &BulkChangeView, text: &str) -> Html {
     html! { a href={ "/large-change/" (change.id) } { (text) } }
 }
 
-fn standing(change: &BulkChangeView) -> Markup {
+fn standing(change: &BulkChangeView) -> Html {
     match change.standing {
         BulkChangeStatus::Waiting => html! { span.state.suspect { "awaiting approval" } },
         BulkChangeStatus::Done if change.can_be_undone => html! { span.state.restricted { "in effect" } },

@@ -6,12 +6,12 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::time_text::when;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_present::output::joined;
-use ops_present::views::erasure::erasure_warnings;
 use events::span::in_words;
 use nodes_api::{CustomerErasure, EraseCustomer, RetentionStatus, endpoints};
 use nodes_client::confirmation::Confirmation;
 use nodes_client::stderr::say;
+use ops_present::output::joined;
+use ops_present::views::erasure::erasure_warnings;
 use projector::view::CustomerRecords;
 
 #[derive(Subcommand)]

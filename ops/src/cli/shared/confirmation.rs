@@ -1,17 +1,17 @@
 //! Confirmation of bulk changes on the command line: when to prompt for the device count, and how to prompt only once
 //! for a whole list.
 
+use ops_present::impact::dry_run;
 use super::lists::{Consent, send_in_parts};
 use super::options::Global;
 use anyhow::{Result, bail, ensure};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use ops_present::impact::dry_run;
-use ops_present::listing::pages;
-use ops_present::output::{agrees, counted, joined, thousands};
-use ops_present::views::ledger::term_summary;
 use nodes_api::RefusalCode;
 use nodes_client::confirmation::{Confirmation, Stop, as_one_list, ask_at_terminal, note, warnings};
 use nodes_client::exit::{REFUSED, refused};
+use ops_present::listing::pages;
+use ops_present::output::{agrees, counted, joined, thousands};
+use ops_present::views::ledger::term_summary;
 use projector::bulk_change::FEW;
 use projector::view::Impact;
 use std::collections::BTreeMap;
