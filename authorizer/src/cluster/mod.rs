@@ -15,7 +15,7 @@ use nodes_api::{
     RotateAuthorizerKeys, UsageReceipt, UsageReport, VIOLATIONS_MAX, endpoints, trust_bundle_checksum,
 };
 use nodes_client::Api;
-use nodes_client::exit::{UNREACHABLE, coded, refusal_of};
+use nodes_client::exit::{refusal_of};
 use platform::clock::Clock;
 use std::collections::BTreeSet;
 use std::sync::Arc;

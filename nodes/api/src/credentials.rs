@@ -49,7 +49,7 @@ pub struct InstalledCertificates {
 /// Describes the NATS servers and users that may still need a ticket key, given the status of every node.
 pub fn ticket_key_users<'a>(statuses: impl IntoIterator<Item = &'a Status>, key: u32) -> Vec<String> {
     let (mut servers, mut logins) = (BTreeMap::<_, Vec<u32>>::new(), BTreeMap::new());
-    for used in statuses.into_iter().filter_map(|status| status.nats.as_ref()?.ticket_keys.as_ref()) {
+    for used in statuses.into_iter().filter_map(|status| status.nats.ticket_keys.as_ref()) {
         for server in &used.servers {
             servers.entry(&server.server).or_default().extend(server.key);
         }

@@ -181,7 +181,7 @@ async fn viewers_behind_an_untrusted_cdn_are_a_health_issue_and_sharing_viewers_
         let body = json!({ "instance": "edge", "window_seconds": 30, "sessions": sessions, "violations": violations });
         assert_eq!(report(&served, &body).await.0, StatusCode::OK);
         let issues = served.get::<nodes_api::Status>("/v1/status").await.troubles;
-        issues.into_iter().flatten().find(|issue| issue.code == "CLIENT_ADDRESSES_HIDDEN")
+        issues.into_iter().find(|issue| issue.code == "CLIENT_ADDRESSES_HIDDEN")
     };
     assert!(issue(8, 8, &home).await.is_none(), "they play at home");
     assert!(issue(8, 8, &scattered).await.is_none(), "they share no range");

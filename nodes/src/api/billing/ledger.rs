@@ -57,7 +57,7 @@ pub(in crate::api) async fn record_payments(
         let license = row.license;
         let event = LedgerChanged {
             license,
-            change: payment(&state, row)?,
+            change: payment(row)?,
             actor: actor.clone(),
             by: by.clone(),
             reason: reason.clone(),
@@ -204,7 +204,7 @@ pub(in crate::api) fn ledger_change_of(
     })
 }
 
-fn payment(state: &ApiState, row: PaymentRow) -> Result<LedgerChange, Refused> {
+fn payment(row: PaymentRow) -> Result<LedgerChange, Refused> {
     let reference = required("reference", row.reference)?;
     let plan = row.plan.map(|plan| codes::short("plan", plan)).transpose()?;
     let has_terms = plan.is_some() || row.goodwill;

@@ -38,7 +38,7 @@ pub(in crate::api) async fn status(state: ApiState) -> Json<Status> {
     Json(Status {
         authorizers,
         recent_requests,
-        troubles: Some(found.into_iter().map(Into::into).collect()),
+        troubles: found.into_iter().map(Into::into).collect(),
         ..status
     })
 }

@@ -17,7 +17,7 @@ use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::description::{GuardClass, Guarded};
 use events::vocabulary::{Event, WriteGuarded};
 use nodes_api::roles::Right;
-use nodes_api::{Refusal, RefusalCode};
+use nodes_api::{Refusal, };
 use projector::bulk_change::FEW;
 use projector::view::{Impact, is_harmful_undo};
 use projector::{Decline, Outcome, };

@@ -19,7 +19,7 @@ use async_nats::Client;
 use events::ids::{DeviceId, LotId};
 use events::limits::LEAK_ENTRIES_MAX;
 use events::vocabulary::signal::LeakCount;
-use events::vocabulary::{ConnectionsLeaked, Event};
+use events::vocabulary::{ConnectionsLeaked, };
 use excess::{OpenConnection, User, excess};
 use futures::StreamExt;
 use listing::Lister;

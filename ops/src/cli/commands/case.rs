@@ -22,7 +22,7 @@ use nodes_client::exit::{FAILED, REFUSED, answered, coded, usage};
 use ops_present::listing::{Listing, pages};
 use ops_present::moment::Moment;
 use ops_present::output::{Column, agrees, counted, joined, or_dash};
-use ops_present::views::cases::{Selection, group_contents, left_undecided, still_upheld};
+use ops_present::views::cases::{group_contents, left_undecided, still_upheld};
 use projector::view::{FlagGroup, FlagGroups, FlagSubject};
 use projector::{CaseStatus, CaseView};
 use std::collections::BTreeSet;

@@ -9,11 +9,11 @@ use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::text::bare;
 use nodes_api::endpoint::Address;
 use nodes_api::{
-    DeviceLabel, LabelUnits, NamingQuery, PartialNaming, PlainCode, ROWS_MAX, ReferToCodes, ReferToLicense,
-    ReferenceRow, RefusalCode, RowsDone, SetReferences, endpoints,
+    DeviceLabel, LabelUnits, NamingQuery, PartialNaming, PlainCode, ROWS_MAX, ReferToLicense,
+    ReferenceRow, RowsDone, SetReferences, endpoints,
 };
 use nodes_client::Api;
-use nodes_client::exit::{REFUSED, answered, in_words, refusal_of, usage};
+use nodes_client::exit::{REFUSED, answered, in_words, usage};
 use nodes_client::files::read_list;
 use ops_present::exit_code::code_of;
 use ops_present::output::counted;

@@ -2,19 +2,18 @@
 
 use super::ask_story;
 use crate::cli::shared::durations;
-use crate::cli::shared::lists::{Consent, REQUESTS_AT_ONCE, ROWS_UNASKED_MAX, fail_if_refused};
+use crate::cli::shared::lists::{Consent, ROWS_UNASKED_MAX, fail_if_refused};
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
 use events::ids::DeviceId;
 use events::vocabulary::shared::{Factor, OperationKind};
-use futures::stream::{StreamExt as _, iter};
 use nodes_api::endpoint::Endpoint;
 use nodes_api::{
     DeviceHistory, OrderAnswer, OrderMany, OrderOperation, OrderedDevice, OrderedMany, RefusalCode, endpoints,
 };
 use nodes_client::Api;
-use nodes_client::exit::{UNREACHABLE, catch_refusal, refusal_of, usage};
+use nodes_client::exit::{UNREACHABLE, refusal_of, usage};
 use ops_present::device_list::DeviceList;
 use ops_present::exit_code::code_of;
 use ops_present::output::{counted, thousands};

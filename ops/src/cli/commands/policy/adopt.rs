@@ -7,7 +7,7 @@ use crate::cli::shared::adoption::{
 use crate::cli::shared::lots;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::rule_files::read_policies;
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, };
 use clap::Args;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
@@ -154,7 +154,7 @@ async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result
     let (api, asked) =
         (api.patient(), TryScenarios { since: since.or(Some(lately)), text, policies: rules.policies });
     let tested = api.post_once(endpoints::BACK_TEST, &asked);
-    let report: BackTestReport = match since {
+    Ok(match since {
         Some(_) => tested.await?,
         None => tokio::time::timeout(HISTORY_WITHIN, tested).await.map_err(|_| {
             anyhow!(
@@ -162,8 +162,7 @@ async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result
                 HISTORY_WITHIN.as_secs()
             )
         })??,
-    };
-    Ok(report)
+    })
 }
 
 fn planned(

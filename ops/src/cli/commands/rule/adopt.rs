@@ -15,7 +15,7 @@ use nodes_api::{
     TryScenarios, UNTESTED, endpoints,
 };
 use nodes_client::Api;
-use nodes_client::exit::{REFUSED, in_words, refusal_of, refused};
+use nodes_client::exit::{in_words, refusal_of, refused};
 use nodes_client::stderr::say;
 use ops_present::exit_code::code_of;
 use ops_present::honest_fleet::HonestFleet;
