@@ -65,12 +65,11 @@ impl Follower {
     pub async fn step(&mut self) -> Result<bool> {
         let query = FeedQuery { cursor: self.cursor.clone() };
         let mut page: AuthorizationPage =
-            self.api.get(endpoints::FOLLOW_AUTHORIZATIONS.with(&query)).await.map_err(|error| {
-                if refusal_of(&error) == Some(RefusalCode::Malformed) {
+            self.api.get(endpoints::FOLLOW_AUTHORIZATIONS.with(&query)).await.inspect_err(|error| {
+                if refusal_of(error) == Some(RefusalCode::Malformed) {
                     // The cursor was issued by a different version.
                     self.cursor = None;
                 }
-                explain(error)
             })?;
         ensure!(self.api.old_state().is_none(), "no node with a quorum is reachable");
         if let Some(generation) = page.generation().filter(|generation| self.replaced.contains(generation)) {

@@ -29,7 +29,6 @@ pub(in crate::api) async fn record_payment(
 ) -> ApiResult<LicenseChanged> {
     let RecordPayment { reference, starts, until, endless, credit_seconds, plan, goodwill, trial, .. } = body;
     let change = payment(
-        &target.state,
         PaymentRow {
             license: target.license,
             reference,

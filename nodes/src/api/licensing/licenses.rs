@@ -142,14 +142,6 @@ pub(in crate::api) async fn change_licenses(
         ],
         None => events.into_iter().map(|event| translated(&state, event)).collect(),
     };
-    let warning = |row: &LicenseRow| {
-        lost_time(
-            &state,
-            &row.license,
-            row.ends.filter(|_| row.action == LicenseAction::Renew && !body.use_ledger)?,
-        )
-    };
-    let warnings: Vec<_> = body.changes.iter().map(warning).collect();
     let mut named = std::collections::BTreeSet::new();
     let rows = each_row(body.changes, |row| match named.insert(row.license) {
         true => Ok((codes::of_id(&row.license), events_of(&state, row, by.clone(), reason.clone())?)),
@@ -158,7 +150,7 @@ pub(in crate::api) async fn change_licenses(
     let rows: Vec<_> = rows.into_iter().map(|(code, events)| (code, to_ledger(events))).collect();
     let warn = |events: &[Event]| state.read(|projector| projector.license_warning(events.first()?));
     let warnings: Vec<_> =
-        warnings.into_iter().zip(&rows).map(|(lost, (_, events))| joined([lost, warn(events)])).collect();
+        rows.iter().map(|(_, events)| warn(events)).collect();
     let mut done = commit_rows(&state, key, rows, Decline::UnknownLicense).await?;
     for (row, warning) in done.rows.iter_mut().zip(warnings) {
         row.warning = warning.filter(|_| row.refused.is_none());
