@@ -20,7 +20,6 @@
 //! - `Unavailable` means that the batch was certainly not proposed, `Unknown` that it may have been.
 //! - Batches in one sequence are proposed one at a time, since the projector treats a lower number as a duplicate.
 
-use projector::Projector;
 use crate::clock_guard::ClockGuard;
 use crate::fence::{Closed, Fence};
 pub use crate::peers::ProposeError;
@@ -41,6 +40,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use platform::entropy::Entropy;
+use projector::Projector;
 use projector::outcome::Outcomes;
 use std::sync::Arc;
 use std::time::Duration;
@@ -352,7 +352,9 @@ impl Proposer {
             return Err(ProposeError::Unavailable { why });
         }
         if let Some(name) = deps.projector.read(|projector| retired_event(projector, batch)) {
-            return Err(ProposeError::Malformed { why: format!("the event `{name}` is only replayed from old logs") });
+            return Err(ProposeError::Malformed {
+                why: format!("the event `{name}` is only replayed from old logs"),
+            });
         }
         deps.clock_guard.judged().await;
         if let Some(why) = self.blocking_fence(batch) {

@@ -15,7 +15,7 @@ use nodes_api::{
     RotateAuthorizerKeys, UsageReceipt, UsageReport, VIOLATIONS_MAX, endpoints, trust_bundle_checksum,
 };
 use nodes_client::Api;
-use nodes_client::exit::{refusal_of};
+use nodes_client::exit::refusal_of;
 use platform::clock::Clock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -174,4 +174,3 @@ pub async fn send_report(api: &Api, report: &UsageReport) -> Result<UsageReceipt
 pub async fn send_status(api: &Api, status: &AuthorizerStatus, within: Duration) {
     api.notify_each(endpoints::REPORT_AUTHORIZER_STATUS, status, within).await;
 }
-

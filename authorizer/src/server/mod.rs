@@ -244,8 +244,7 @@ async fn report(shared: Arc<Shared>, api: Api, instance: String, stopping: Cance
             () = sleep_until(window_start + window) => window_start = Instant::now(),
         }
         let (authorizer, instance, now) = (shared.authorizer.clone(), instance.clone(), shared.clock.now());
-        let Ok(report) =
-            tokio::task::spawn_blocking(move || authorizer.take_report(&instance, now)).await
+        let Ok(report) = tokio::task::spawn_blocking(move || authorizer.take_report(&instance, now)).await
         else {
             return;
         };

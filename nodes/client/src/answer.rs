@@ -83,6 +83,5 @@ impl NodeResponse {
 }
 
 fn is_unknown_route(body: &[u8]) -> bool {
-    serde_json::from_slice::<Refusal>(body)
-        .is_ok_and(|refusal| refusal.unknown_route)
+    serde_json::from_slice::<Refusal>(body).is_ok_and(|refusal| refusal.unknown_route)
 }

@@ -233,7 +233,9 @@ impl Api {
     ) -> Vec<(String, Result<T>)> {
         let path = &to.path();
         let read = |body: Bytes| {
-            read_known(&body).with_context(|| format!("{path} returned an unexpected response; the node may need an upgrade"))
+            read_known(&body).with_context(|| {
+                format!("{path} returned an unexpected response; the node may need an upgrade")
+            })
         };
         self.ask_each(path).await.into_iter().map(|(url, body)| (url, body.and_then(read))).collect()
     }

@@ -119,9 +119,8 @@ impl Networks {
     }
 
     fn is_unlogged(&self, slot: Slot) -> bool {
-        self.projector.read(|state| {
-            state.device(slot).is_some_and(|device| *device.address() == Network::default())
-        })
+        self.projector
+            .read(|state| state.device(slot).is_some_and(|device| *device.address() == Network::default()))
     }
 
     /// A network that must be logged before that of the last login, so that the log shows that there were two.

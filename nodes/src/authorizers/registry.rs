@@ -3,7 +3,7 @@
 use super::request_history::RequestHistory;
 use bytes::Bytes;
 use events::time::Timestamp;
-use nodes_api::authorizer_status::{AuthorizerStatus, AuthorizerView, RequestMinute, };
+use nodes_api::authorizer_status::{AuthorizerStatus, AuthorizerView, RequestMinute};
 use parking_lot::{Mutex, MutexGuard};
 use platform::clock::{Clock, SystemClock};
 use serde::{Deserialize, Serialize};
@@ -156,7 +156,9 @@ impl Table {
     }
 
     fn prune(&mut self) {
-        let is_obsolete = |row: &Row| row.age_millis > REMOVED_AFTER_MILLIS || self.rows.iter().any(|other| other.replaces(row));
+        let is_obsolete = |row: &Row| {
+            row.age_millis > REMOVED_AFTER_MILLIS || self.rows.iter().any(|other| other.replaces(row))
+        };
         let mut obsolete = self.rows.iter().map(is_obsolete).collect::<Vec<_>>().into_iter();
         self.rows.retain(|_| obsolete.next() == Some(false));
     }
@@ -196,7 +198,9 @@ impl Row {
         if new.installation == before.installation {
             return started_later || old.is_silent() || self.instance == old.instance;
         }
-        started_later && self.credential == old.credential && (&new.host, new.listen) == (&before.host, before.listen)
+        started_later
+            && self.credential == old.credential
+            && (&new.host, new.listen) == (&before.host, before.listen)
     }
 
     fn view(&self) -> AuthorizerView {

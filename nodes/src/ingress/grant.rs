@@ -93,7 +93,6 @@ pub(super) fn pins_seen(
     let bundle = (bundle_version != known.bundle_version)
         .then(|| BundleVersionSeen { device, boot, bundle_version }.into());
     let is_kept = offered.extensions() & KEEPS_LOT_FILE != 0;
-    let lot_file = (is_kept != known.keeps_lot_file)
-        .then(|| LotFileSeen { device, boot, is_kept }.into());
+    let lot_file = (is_kept != known.keeps_lot_file).then(|| LotFileSeen { device, boot, is_kept }.into());
     bundle.into_iter().chain(lot_file).collect()
 }

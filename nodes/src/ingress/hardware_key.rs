@@ -15,7 +15,7 @@ use events::vocabulary::hardware_key::KeyFailure;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{Event, HardwareKeyProven, HardwareKeyRefused};
 use nodes_api::health_issues::HARDWARE_KEYS_REFUSED;
-use projector::{Projector, };
+use projector::Projector;
 use protocol::envelope::SuiteSet;
 use protocol::envelope::signed_request::{SignedRequest, encode_key_refusal, statement};
 use std::collections::VecDeque;

@@ -142,7 +142,8 @@ mod tests {
         batch.push(&created.into()).unwrap();
         batch.push(&LevelRaised { level }.into()).unwrap();
         let mut projector = Projector::new();
-        projector.apply(1, &stamped(Timestamp::from_millis(1), &batch.encode().unwrap())).unwrap();
+        let _applied =
+            projector.apply(1, &stamped(Timestamp::from_millis(1), &batch.encode().unwrap())).unwrap();
         projector
     }
 

@@ -183,8 +183,7 @@ mod tests {
                 ..NetworksConfig::default()
             });
             assert!(databases.reload().is_empty());
-            let available =
-                AvailableFacts { login_addresses: true, ..databases.available_facts() };
+            let available = AvailableFacts { login_addresses: true, ..databases.available_facts() };
             let rules = projector::scenario::shipped();
             let missing = rules.iter().flat_map(|rule| {
                 rule.unavailable_facts(&available).into_iter().map(|fact| format!("{} {fact}", rule.name))

@@ -13,10 +13,10 @@ use events::vocabulary::{ClockJumpDoubted, Event, LevelRaised, RequestKeyed, Tic
 use futures::future::BoxFuture;
 use nodes::applied_tree::Verdict;
 use nodes::leader::levels::OLDEST_SERVED;
-use nodes::proposer::ProposeError;
 use nodes::node::core::Core;
 use nodes::peers::watch::PeerReports;
 use nodes::peers::{PeerReply, PeerRequest, PeerService};
+use nodes::proposer::ProposeError;
 use nodes_api::health_issues::UPGRADE_INCOMPLETE;
 use nodes_api::{Done, RefusalCode, Status};
 use projector::{Outcome, Outcomes, SNAPSHOT_VERSION, StateDigest};
@@ -105,12 +105,18 @@ async fn beside_a_member_before_the_last_release_a_node_serves_only_its_status_u
     let served = all_older::<{ OLDEST_SERVED - 1 }>().await;
     let (members, core) = (&served.members, served.members.core(1));
     let signed = json!({ "by": "kim", "reason": "an upgrade is under way" });
-    let ((_, refusal), (read, _)) =
-        tokio::join!(served.refused("/v1/sources/eu.shop-7/ban", &signed), served.asked(TOKEN, "/v1/devices"));
+    let ((_, refusal), (read, _)) = tokio::join!(
+        served.refused("/v1/sources/eu.shop-7/ban", &signed),
+        served.asked(TOKEN, "/v1/devices")
+    );
     assert_eq!((refusal.code, read.as_u16()), (RefusalCode::Unavailable, 503));
     assert!(refusal.message.contains("node 2 runs an older version"), "{refusal:?}");
     let status: Status = served.get("/v1/status").await;
-    assert!(status.troubles.iter().any(|issue| issue.code == UPGRADE_INCOMPLETE.code), "{:?}", status.troubles);
+    assert!(
+        status.troubles.iter().any(|issue| issue.code == UPGRADE_INCOMPLETE.code),
+        "{:?}",
+        status.troubles
+    );
     assert!(members.all().all(|(_, core)| !*core.serving().borrow()), "no node takes messages of terminals");
     assert_eq!(core.projector().read(|state| (state.level_in_force(), state.bans().count())), (10, 0));
 

@@ -1,6 +1,5 @@
 //! Handles form submissions. Each handler calls the operator API and redirects to a page that shows the result.
 
-use ops_present::output::joined;
 use super::customer_actions;
 use super::form::Form;
 use super::pages::cases::{SHOWN, cases_address};
@@ -17,13 +16,16 @@ use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::Factor;
 use nodes_api::endpoint::Endpoint;
 use nodes_api::{
-    AdoptScenarios, BanSource, CASES_MAX, ClearFlag, DecideCases, DecideFlagGroup, DeviceLabel, Done, DropHeld,
-    HeldStepsAnswer, IncludeLots, LabelUnits, OrderOperation, RefusedStep, ReleaseHeld, SetBreaker,
+    AdoptScenarios, BanSource, CASES_MAX, ClearFlag, DecideCases, DecideFlagGroup, DeviceLabel, Done,
+    DropHeld, HeldStepsAnswer, IncludeLots, LabelUnits, OrderOperation, RefusedStep, ReleaseHeld, SetBreaker,
     StepDecision, SwitchUpdate, UnbanSource, endpoints,
 };
 use nodes_client::exit::REFUSED;
 use ops_present::exit_code::code_of;
-use ops_present::views::cases::{PendingDecisions, Selection, group_contents, left_undecided, still_upheld, waiting};
+use ops_present::output::joined;
+use ops_present::views::cases::{
+    PendingDecisions, Selection, group_contents, left_undecided, still_upheld, waiting,
+};
 use ops_present::views::scenarios::{adopted_at, in_force};
 use projector::{CaseStatus, CaseView};
 
@@ -209,7 +211,9 @@ async fn decide_group(console: &Console, form: &Form) -> Result<Notice> {
         let upheld = still_upheld(&console.api, &request.rule).await.context("the flags were closed")?;
         let cases = joined(upheld.iter().map(|case| case.case), ", ");
         warnings.extend((!upheld.is_empty()).then(|| {
-            format!("an earlier decision keeps these cases in force, until you reinstate their devices: {cases}")
+            format!(
+                "an earlier decision keeps these cases in force, until you reinstate their devices: {cases}"
+            )
         }));
     }
     Ok(Notice { warnings, ..format!("{verb} {}.", group_contents(&decided.group)).into() })

@@ -1,6 +1,5 @@
 //! Handles the forms about a customer.
 
-use ops_present::views::erasure::erasure_warnings;
 use super::actions::signature;
 use super::device_actions::meant;
 use super::form::Form;
@@ -9,6 +8,7 @@ use super::{Console, Notice};
 use anyhow::{Result, ensure};
 use nodes_api::billing::CreateLicense;
 use nodes_api::{CustomerErasure, EraseCustomer, endpoints};
+use ops_present::views::erasure::erasure_warnings;
 use projector::names::same;
 
 pub(super) async fn create_license(console: &Console, form: &Form) -> Result<Notice> {

@@ -1,6 +1,5 @@
 //! Handles the form that changes a selection of licenses or codes.
 
-use ops_present::impact::dry_run;
 use super::actions::signature;
 use super::form::Form;
 use super::pages::customer::customer_of;
@@ -14,6 +13,7 @@ use events::ids::LicenseId;
 use nodes_api::billing::{LicenseDetailsQuery, LicenseResult, PaymentRow, RecordPayments};
 use nodes_api::{ChangeLicenses, LicenseAction, LicenseRow, ROWS_MAX, RowDone, endpoints};
 use nodes_client::confirmation::{Confirmation, Stop, as_one_list, note};
+use ops_present::impact::dry_run;
 use ops_present::listing::pages;
 use ops_present::output::counted;
 use ops_present::times::{self, TimeRole};

@@ -100,7 +100,8 @@ fn functions(source: &Source) -> impl Iterator<Item = Function> {
     source.lines.iter().enumerate().filter_map(|(at, (_, head))| {
         let name = words(head.split_once("fn ")?.1).next()?.to_owned();
         let end = format!("{}}}", " ".repeat(indent(head)));
-        let body = source.lines[at + 1..].iter().map(|(_, line)| line.as_str()).take_while(|line| *line != end);
+        let body =
+            source.lines[at + 1..].iter().map(|(_, line)| line.as_str()).take_while(|line| *line != end);
         Some(Function { name, body: Vec::from_iter(body).join("\n") })
     })
 }
@@ -149,7 +150,8 @@ fn live_code_reaches_legacy_modules_only_through_a_level_check() {
     let live_names = BTreeSet::from_iter(live.iter().flat_map(functions).map(|function| function.name));
     let unchecked = old.iter().map(|function| function.name.as_str()).filter(|name| !checks.contains(name));
     // A name that live code also defines counts only with its module.
-    let spelled = |name: &str| if live_names.contains(name) { format!("legacy::{name}") } else { name.to_owned() };
+    let spelled =
+        |name: &str| if live_names.contains(name) { format!("legacy::{name}") } else { name.to_owned() };
     let unchecked = BTreeSet::from_iter(unchecked.map(spelled));
     let (mut wrong, mut stored) = (Vec::new(), BTreeSet::new());
     for Source { path, lines } in &live {
@@ -175,9 +177,11 @@ fn outside_the_projector_only_the_gate_checks_the_levels_of_earlier_releases() {
         let (name, level) = line.strip_prefix("pub const ")?.strip_suffix(';')?.split_once(": u16 = ")?;
         (level.parse::<u16>().unwrap() <= OLDEST_SERVED).then(|| format!("features::{name}"))
     };
-    let numbered = (1..=OLDEST_SERVED).flat_map(|level| [format!("has_level({level})"), format!("require(&state, {level},")]);
+    let numbered = (1..=OLDEST_SERVED)
+        .flat_map(|level| [format!("has_level({level})"), format!("require(&state, {level},")]);
     let released = Vec::from_iter(features.lines().filter_map(feature).chain(numbered));
-    let is_exempt = |path: &str| path.starts_with("projector/") || BEFORE_THE_GATE.iter().any(|it| path.starts_with(it));
+    let is_exempt =
+        |path: &str| path.starts_with("projector/") || BEFORE_THE_GATE.iter().any(|it| path.starts_with(it));
     let mut wrong = Vec::new();
     for Source { path, lines } in product_sources().iter().filter(|it| !is_exempt(&shown(&it.path))) {
         let checks = lines.iter().filter(|(_, line)| released.iter().any(|check| line.contains(check)));

@@ -8,7 +8,7 @@ use crate::config::HEARTBEAT_MS;
 use events::span::in_words;
 use events::vocabulary::HeartbeatIntervalSet;
 use nodes_api::{Done, SetHeartbeatInterval};
-use projector::{Decline, Projector, };
+use projector::{Decline, Projector};
 
 pub(in crate::api) async fn set(
     state: ApiState,

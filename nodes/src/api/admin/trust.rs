@@ -14,7 +14,7 @@ use nodes_api::{
     RefusalCode, TrustStatus,
 };
 use projector::view::TerminalTrust;
-use projector::{DeviceView, FrozenState, KeyRotation, Projector, RegionTerminals, };
+use projector::{DeviceView, FrozenState, KeyRotation, Projector, RegionTerminals};
 use protocol::trust_bundle::{BundleError, SignedBundle, TrustBundle};
 use std::collections::BTreeMap;
 

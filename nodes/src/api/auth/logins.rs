@@ -38,9 +38,7 @@ pub(in crate::api) async fn name_account(
         return Err(Refused::new(RefusalCode::Forbidden, why, "log in at the console"));
     }
     let (account, name) = (words("account", account)?, words("name", name)?);
-    if state.read(|projector| {
-        projector.is_new_name(&account, &name)
-    }) {
+    if state.read(|projector| projector.is_new_name(&account, &name)) {
         let _recorded =
             commit(&state, None, AccountNamed { account: account.clone(), name: name.clone() }.into())
                 .await?;

@@ -1,7 +1,7 @@
 //! Processes usage reports. The node keeps only anomalies and new service addresses, replaces addresses with digests,
 //! and logs a bounded number of entries.
 
-use super::{client_addresses, };
+use super::client_addresses;
 use crate::api::ApiState;
 use crate::api::auth::access::Caller;
 use crate::api::http::extract::Write;

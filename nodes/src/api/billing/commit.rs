@@ -15,7 +15,7 @@ use events::ids::LicenseId;
 use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::{Event, LedgerChanged, WriteKeyed, WriteSubject};
 use nodes_api::billing::{LicenseChanged, LicenseResult, LicenseResults};
-use projector::{Decline, Outcome, };
+use projector::{Decline, Outcome};
 
 /// The license that a request changes.
 pub(in crate::api) struct Target {

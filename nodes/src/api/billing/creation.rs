@@ -1,6 +1,6 @@
 //! Creates and imports licenses, and sets their customers.
 
-use super::commit::{Target, commit_list, };
+use super::commit::{Target, commit_list};
 use super::devices::device_named;
 use super::import_holds;
 use crate::api::ApiState;

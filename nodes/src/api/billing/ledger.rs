@@ -1,6 +1,6 @@
 //! Payments, refunds, holds and cancellations.
 
-use super::commit::{ListRow, Target, commit_list, };
+use super::commit::{ListRow, Target, commit_list};
 use super::creation::required;
 use crate::api::ApiState;
 use crate::api::http::extract::Write;
@@ -18,7 +18,7 @@ use nodes_api::billing::{
     RefundPayment, SetCancellation,
 };
 use nodes_api::{ROWS_MAX, SwitchLicense, UndoLicenseChange, UseCode};
-use projector::{Decline, };
+use projector::Decline;
 
 /// A month in milliseconds, sent by mistake, exceeds this.
 const CREDIT_SECONDS_MAX: u64 = 25 * 366 * 86_400;
@@ -28,19 +28,17 @@ pub(in crate::api) async fn record_payment(
     Write { body, caller, key, .. }: Write<RecordPayment>,
 ) -> ApiResult<LicenseChanged> {
     let RecordPayment { reference, starts, until, endless, credit_seconds, plan, goodwill, trial, .. } = body;
-    let change = payment(
-        PaymentRow {
-            license: target.license,
-            reference,
-            starts,
-            until,
-            endless,
-            credit_seconds,
-            plan,
-            goodwill,
-            trial,
-        },
-    )?;
+    let change = payment(PaymentRow {
+        license: target.license,
+        reference,
+        starts,
+        until,
+        endless,
+        credit_seconds,
+        plan,
+        goodwill,
+        trial,
+    })?;
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 

@@ -1,6 +1,6 @@
 //! The plan catalog, and the plans and add-ons of licenses.
 
-use super::commit::{Target, };
+use super::commit::Target;
 use crate::api::ApiState;
 use crate::api::admin::heartbeat_interval::check_lease;
 use crate::api::http::extract::Write;

@@ -10,7 +10,7 @@ use crate::api::http::limits::LargeBodyPermit;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::log::history::with_history;
 use crate::api::writes::write::{author_and_reason, commit, commit_unless_changed};
-use crate::api::writes::{write_guard};
+use crate::api::writes::write_guard;
 use crate::history::{HistoryError, HistoryReader, apply};
 use axum::Json;
 use axum::extract::Extension;

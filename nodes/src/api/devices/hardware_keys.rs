@@ -63,4 +63,3 @@ fn freshly_proven_key(state: &ApiState, device: &DeviceId) -> Option<HardwareKey
         projector.device(projector.slot_of(device)?).filter(|it| !it.needs_new_key_proof())?.known_key()
     })
 }
-

@@ -13,13 +13,12 @@ use events::case_number::CaseNumber;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::FlagKind;
 use events::vocabulary::{CaseDecided, Event, StepApproved, StepRejected};
-use nodes_api::{CASES_MAX, 
-    CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, StepDecision,
+use nodes_api::{
+    CASES_MAX, CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, StepDecision,
 };
 use projector::names::same;
 use projector::view::FlagSubject;
 use projector::{CaseStatus, CaseView, Decline, Outcome, Projector};
-
 
 pub(in crate::api) async fn list(
     state: ApiState,

@@ -5,7 +5,7 @@ use crate::api::auth::write_limits::limit_reach;
 use crate::api::http::extract::{QueryParams, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::write::{author_and_reason, propose, words};
-use crate::api::writes::{write_guard};
+use crate::api::writes::write_guard;
 use axum::Json;
 use events::ids::LogIndex;
 use events::vocabulary::policy::Decision;

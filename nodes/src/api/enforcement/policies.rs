@@ -5,7 +5,7 @@ use crate::api::ApiState;
 use crate::api::http::extract::{UnchangedSince, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::write::{author_and_reason, commit_unless_changed};
-use crate::api::writes::{write_guard};
+use crate::api::writes::write_guard;
 use axum::Json;
 use axum::http::HeaderMap;
 use events::vocabulary::{PoliciesAdopted, WriteSubject};

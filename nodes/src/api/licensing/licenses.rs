@@ -27,7 +27,7 @@ use nodes_api::{
     RenewLicense, RowsDone, SwitchLicense, TokenLeft, TransferLicense,
 };
 use projector::view::{LicenseState, LicenseView};
-use projector::{Command, Decline, };
+use projector::{Command, Decline};
 
 /// The advice for a license that has ended, and whose device has redeemed another code since.
 const KEEP_PAID_TIME: &str = "convert its remaining paid time to a code (`muster license cancel … --now --keep-code FILE`), and top up \
@@ -149,8 +149,7 @@ pub(in crate::api) async fn change_licenses(
     })?;
     let rows: Vec<_> = rows.into_iter().map(|(code, events)| (code, to_ledger(events))).collect();
     let warn = |events: &[Event]| state.read(|projector| projector.license_warning(events.first()?));
-    let warnings: Vec<_> =
-        rows.iter().map(|(_, events)| warn(events)).collect();
+    let warnings: Vec<_> = rows.iter().map(|(_, events)| warn(events)).collect();
     let mut done = commit_rows(&state, key, rows, Decline::UnknownLicense).await?;
     for (row, warning) in done.rows.iter_mut().zip(warnings) {
         row.warning = warning.filter(|_| row.refused.is_none());

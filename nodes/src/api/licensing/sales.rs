@@ -21,7 +21,7 @@ use projector::view::{
     CodeBatchView, CodeKind, CodeState, CodeUse, LicenseDetails, LicenseMove, LicenseMoveView,
     LicenseOperation, LicenseView,
 };
-use projector::{Decline, Projector, };
+use projector::{Decline, Projector};
 use std::collections::BTreeSet;
 
 pub(in crate::api) async fn list(
@@ -95,10 +95,10 @@ pub(in crate::api) async fn void(
     let (mut codes, left_out) =
         state.read(|projector| of_one_seller(projector, codes, body.reseller.as_deref()))?;
     let mut kept = Vec::new();
-        codes.retain(|code| {
-            let payments = state.read(|projector| payments_of_order(projector, code, body.use_ledger));
-            payments.map(|payments| kept.push((license_of(code), payments))).is_none()
-        });
+    codes.retain(|code| {
+        let payments = state.read(|projector| payments_of_order(projector, code, body.use_ledger));
+        payments.map(|payments| kept.push((license_of(code), payments))).is_none()
+    });
     let refund = |license, reference: &String| {
         let change = LedgerChange::Refund { reference: reference.clone() };
         Event::from(LedgerChanged {

@@ -15,8 +15,7 @@ use events::ids::{DeviceId, RolloutId};
 use events::limits::{UPDATE_CHOSEN_MAX, UPDATE_PHASES_MAX, UPDATE_WINDOWS_MAX};
 use events::vocabulary::rollout::{FirstPhase, RolloutPlan};
 use events::vocabulary::{
-    Event, StagedUpdatePlanned, UpdateAborted, UpdatePaused, UpdatePlanned, UpdateResumed,
-    WriteKeyed,
+    Event, StagedUpdatePlanned, UpdateAborted, UpdatePaused, UpdatePlanned, UpdateResumed, WriteKeyed,
 };
 use nodes_api::{Base64, CreateUpdate, PlanUpdate, RefusalCode, SwitchUpdate, UpdateDone, UpdateList};
 use projector::view::RolloutView;
@@ -54,21 +53,18 @@ pub(in crate::api) async fn create(
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let (signed_offer, rules) = (body.offer.0.clone(), body.rules);
     Refused::unless_at_most("rules.phases", rules.phases.len(), UPDATE_PHASES_MAX)?;
-            let requires = body.plan.as_ref().and_then(|plan| plan.requires).filter(|version| *version > 0);
-            let plan = plan_of(&state, body.plan.unwrap_or_default())?;
-            let chosen = Vec::from_iter(plan.first.iter().flat_map(|first| first.devices.iter().copied()));
-            let planned = UpdatePlanned { offer: signed_offer, rules, plan, by, reason };
-let event = match requires {
-                None => Event::from(planned),
-                Some(requires) if requires < offer.firmware => {
-                    StagedUpdatePlanned { planned, requires }.into()
-                }
-                Some(requires) => {
-                    let why =
-                        format!("expected a version below the offered {}, got {requires}", offer.firmware);
-                    return Err(malformed("plan.requires", &why));
-                }
-};
+    let requires = body.plan.as_ref().and_then(|plan| plan.requires).filter(|version| *version > 0);
+    let plan = plan_of(&state, body.plan.unwrap_or_default())?;
+    let chosen = Vec::from_iter(plan.first.iter().flat_map(|first| first.devices.iter().copied()));
+    let planned = UpdatePlanned { offer: signed_offer, rules, plan, by, reason };
+    let event = match requires {
+        None => Event::from(planned),
+        Some(requires) if requires < offer.firmware => StagedUpdatePlanned { planned, requires }.into(),
+        Some(requires) => {
+            let why = format!("expected a version below the offered {}, got {requires}", offer.firmware);
+            return Err(malformed("plan.requires", &why));
+        }
+    };
     if !unknown_items::devices(&state, &chosen).await.is_empty() {
         return Err(name_unknown(&state, &chosen, Refused::declined(Decline::UnknownDevice)));
     }

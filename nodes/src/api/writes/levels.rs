@@ -9,7 +9,9 @@ use nodes_api::RefusalCode;
 /// Refuses unless every member can read all of these events.
 pub(in crate::api) fn require_known(state: &ApiState, events: &[Event]) -> Result<(), Refused> {
     match events.iter().max_by_key(|event| event.level()) {
-        Some(newest) => require(state, newest.level(), &format!("the event `{}` in this request", newest.name())),
+        Some(newest) => {
+            require(state, newest.level(), &format!("the event `{}` in this request", newest.name()))
+        }
         None => Ok(()),
     }
 }

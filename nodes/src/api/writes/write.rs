@@ -13,9 +13,7 @@ use crate::raft::leadership::Leadership;
 use axum::Json;
 use events::identity::key::PublicKey;
 use events::ids::LogIndex;
-use events::vocabulary::{
-    Event, WriteConditioned, WriteKeyed, WriteListed, WriteScoped, WriteSubject,
-};
+use events::vocabulary::{Event, WriteConditioned, WriteKeyed, WriteListed, WriteScoped, WriteSubject};
 use nodes_api::{Base64, Done};
 use projector::{Outcome, Outcomes};
 
@@ -95,8 +93,7 @@ pub(in crate::api) async fn append(state: &ApiState, events: &[Event]) -> Result
     // The takeover of a restored log comes before its feature level rises.
     let is_known = |event: &Event| state.read(|projector| projector.has_level(event.level()));
     let attribution = state.caller().map(Caller::attribution).filter(is_known);
-    let keys =
-        events.iter().take_while(|event| matches!(event, Event::WriteKeyed(_)));
+    let keys = events.iter().take_while(|event| matches!(event, Event::WriteKeyed(_)));
     let (key, write) = events.split_at(keys.count());
     if state.write_request().is_some_and(|request| request.is_dry_run) {
         write.iter().try_for_each(|event| state.require_in_scope(event))?;

@@ -16,11 +16,11 @@ use events::time::Timestamp;
 use events::vocabulary::billing::LedgerChange;
 use events::vocabulary::description::{GuardClass, Guarded};
 use events::vocabulary::{Event, WriteGuarded};
+use nodes_api::Refusal;
 use nodes_api::roles::Right;
-use nodes_api::{Refusal, };
 use projector::bulk_change::FEW;
 use projector::view::{Impact, is_harmful_undo};
-use projector::{Decline, Outcome, };
+use projector::{Decline, Outcome};
 use protocol::update::SignedOffer;
 use std::collections::BTreeSet;
 
@@ -75,12 +75,7 @@ pub(in crate::api) fn check(state: &ApiState, events: &[Event]) -> Result<Option
 /// The id of the list that this request is a part of. The tokens of several
 /// resellers can count as the same author, so they could join each other's lists.
 pub(in crate::api) fn list(state: &ApiState) -> Option<&str> {
-    state
-        .write_request()?
-        .list
-        .get()
-        .map(String::as_str)
-        .filter(|_| state.reseller().is_none())
+    state.write_request()?.list.get().map(String::as_str).filter(|_| state.reseller().is_none())
 }
 
 /// Makes the entries of this request one list, so that they await approval together. The client's list id takes

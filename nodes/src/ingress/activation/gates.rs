@@ -125,8 +125,7 @@ impl Gates {
         }
         let KnownDevice { slot, public_key, .. } = known;
         let offered = ReceivedActivation::parse(&received.payload).ok()?.header().offered();
-        let may_be_forged =
-            key_sets.stolen_through > 0 && received.terminal().is_none();
+        let may_be_forged = key_sets.stolen_through > 0 && received.terminal().is_none();
         let key_set = key_set_of(&received.payload)?;
         let is_logged = (key_sets.oldest..=key_sets.newest).contains(&key_set);
         if !is_logged || self.context.keyring.current().key_set(key_set).is_none() {

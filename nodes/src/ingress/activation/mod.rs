@@ -36,8 +36,8 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{ComponentKind, Suite};
 use events::vocabulary::{AbilitiesSeen, DeviceActivated, Event};
 use gates::Gates;
+use projector::Projector;
 use projector::outcome::{Grant, Outcome};
-use projector::{Projector, };
 use protocol::envelope::activation::key_set_of;
 use protocol::envelope::session::EpochBinding;
 use protocol::envelope::{
@@ -129,8 +129,7 @@ impl ActivationWaiter {
             context.projector.read(|fold| logged_about(fold, &self.received, (self.slot, boot), *offered));
         let signed_ticket = body.is_signed_over(ticket);
         let says_something = abilities != 0 || signed_ticket;
-        let seen = says_something
-            .then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
+        let seen = says_something.then(|| AbilitiesSeen { device, boot, abilities, signed_ticket }.into());
         let pins = pins_seen((device, boot), *offered, Default::default());
         key.into_iter().chain(seen).chain(pins).collect()
     }

@@ -193,12 +193,14 @@ impl DiskGuard {
     /// Sends this node's report to a member, and returns that of the member.
     pub(super) async fn exchange(&self, peer: &PeerAddress, own: Option<OnDisk>) -> Option<DiskReport> {
         let request = PeerRequest::Disks(self.report_for(peer.node, own));
-        let Ok(PeerReply::Disks(theirs)) = self.transport.call(peer, request, ASK_EVERY).await else { return None };
-                if self.differs_from(peer.node) != Some(false) {
-                    self.compare_history(peer).await;
-                }
-                self.hear(peer.node, &theirs);
-Some(theirs)
+        let Ok(PeerReply::Disks(theirs)) = self.transport.call(peer, request, ASK_EVERY).await else {
+            return None;
+        };
+        if self.differs_from(peer.node) != Some(false) {
+            self.compare_history(peer).await;
+        }
+        self.hear(peer.node, &theirs);
+        Some(theirs)
     }
 
     fn report_for(&self, member: NodeId, own: Option<OnDisk>) -> DiskReport {

@@ -4,9 +4,7 @@ use super::parts::table;
 use maud::{Html, html};
 use nodes_api::AuthorizerView;
 use ops_present::output::or_dash;
-use ops_present::views::authorizers::{
-    allowed, is_shadow, last_contact, refused, shadow_summary,
-};
+use ops_present::views::authorizers::{allowed, is_shadow, last_contact, refused, shadow_summary};
 
 const COLUMNS: [&str; 7] = [
     "Authorizer",

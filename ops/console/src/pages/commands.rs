@@ -1,8 +1,8 @@
 //! Lists automated and manual commands, newest first, and whether the devices carried them out.
 
-use super::forms::Forms;
 use super::bulk_change;
 use super::cases::tabs;
+use super::forms::Forms;
 use super::labels::Labels;
 use super::parts::{address, cause, settlement, since, table, words};
 use super::{Page, page};

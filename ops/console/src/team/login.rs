@@ -17,7 +17,7 @@ use data_encoding::BASE64URL_NOPAD;
 use events::text::bare;
 use nodes_api::{AccountLogin, Person, endpoints};
 use nodes_client::Api;
-use nodes_client::exit::{UNREACHABLE, };
+use nodes_client::exit::UNREACHABLE;
 use nodes_client::random::random_text;
 use nodes_client::stderr::say;
 use ops_present::exit_code::code_of;

@@ -9,7 +9,7 @@ use nodes_api::{
     FoundBy, FoundLicense, FoundNetwork, RefusalCode, SearchAnswer, SearchQuery, SearchResult, endpoints,
 };
 use nodes_client::Api;
-use nodes_client::exit::{refusal_of};
+use nodes_client::exit::refusal_of;
 use projector::view::{DeviceSummary, Service};
 use std::time::Duration;
 

@@ -13,9 +13,9 @@ use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
-use nodes_api::{CASES_MAX, 
-    CaseDetail, CaseQuery, DecideCases, DecideFlagGroup, DecidedCases, DecidedFlagGroup, DeviceQuery,
-    FlagGroupQuery, Policies, endpoints,
+use nodes_api::{
+    CASES_MAX, CaseDetail, CaseQuery, DecideCases, DecideFlagGroup, DecidedCases, DecidedFlagGroup,
+    DeviceQuery, FlagGroupQuery, Policies, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::exit::{FAILED, REFUSED, answered, coded, usage};
@@ -26,7 +26,6 @@ use ops_present::views::cases::{group_contents, left_undecided, still_upheld};
 use projector::view::{FlagGroup, FlagGroups, FlagSubject};
 use projector::{CaseStatus, CaseView};
 use std::collections::BTreeSet;
-
 
 #[derive(Subcommand)]
 pub(crate) enum CaseCommand {

@@ -70,5 +70,9 @@ fn records_text(records: &CustomerRecords) -> String {
     let licenses = records.licenses.iter().map(ToString::to_string);
     let devices = records.devices.union(&records.licensed_devices).map(ToString::to_string);
     let warnings = erasure_warnings(records).into_iter().map(|warning| format!("\nwarning: {warning}"));
-    format!("This erases the personal data of:\n  {}{}", joined(licenses.chain(devices), "\n  "), joined(warnings, ""))
+    format!(
+        "This erases the personal data of:\n  {}{}",
+        joined(licenses.chain(devices), "\n  "),
+        joined(warnings, "")
+    )
 }

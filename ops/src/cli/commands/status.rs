@@ -228,7 +228,9 @@ fn human_upgrade(reached: &[&Status]) -> String {
     };
     let older = Vec::from_iter(reached.iter().filter(|it| it.level < *level).map(|it| it.name.as_str()));
     let older = if older.is_empty() { String::new() } else { format!("; upgrade {}", older.join(", ")) };
-    format!("the cluster stays at feature level {level_in_force} until every member supports level {level}{older}\n")
+    format!(
+        "the cluster stays at feature level {level_in_force} until every member supports level {level}{older}\n"
+    )
 }
 
 fn human_counts(status: &Status) -> String {

@@ -1,7 +1,6 @@
 //! Confirmation of bulk changes on the command line: when to prompt for the device count, and how to prompt only once
 //! for a whole list.
 
-use ops_present::impact::dry_run;
 use super::lists::{Consent, send_in_parts};
 use super::options::Global;
 use anyhow::{Result, bail, ensure};
@@ -9,6 +8,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use nodes_api::RefusalCode;
 use nodes_client::confirmation::{Confirmation, Stop, as_one_list, ask_at_terminal, note, warnings};
 use nodes_client::exit::{REFUSED, refused};
+use ops_present::impact::dry_run;
 use ops_present::listing::pages;
 use ops_present::output::{agrees, counted, joined, thousands};
 use ops_present::views::ledger::term_summary;
@@ -99,8 +99,7 @@ pub(crate) async fn refuse_if_warned<T>(write: impl Future<Output = Result<T>>) 
     if Confirmation::current() != Confirmation::Unasked {
         return ask_if_warned(write).await;
     }
-    if let Ok(Impact { warning: Some(warning), .. }) = dry_run(write).await
-    {
+    if let Ok(Impact { warning: Some(warning), .. }) = dry_run(write).await {
         bail!("nothing was changed: {warning}; to continue anyway, add --yes");
     }
     Ok(())

@@ -9,8 +9,8 @@ use events::limits::{LABELS_PER_EVENT_MAX, NAMING_CHARS_MAX};
 use events::text::bare;
 use nodes_api::endpoint::Address;
 use nodes_api::{
-    DeviceLabel, LabelUnits, NamingQuery, PartialNaming, PlainCode, ROWS_MAX, ReferToLicense,
-    ReferenceRow, RowsDone, SetReferences, endpoints,
+    DeviceLabel, LabelUnits, NamingQuery, PartialNaming, PlainCode, ROWS_MAX, ReferToLicense, ReferenceRow,
+    RowsDone, SetReferences, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, answered, in_words, usage};
@@ -221,16 +221,15 @@ pub(crate) async fn refer_to_codes(global: &Global, list: &Path, consent: Consen
             (row.line, ReferenceRow { code: Some(code(row)), license: None, reference: reference(row) })
         };
         let lines: Vec<_> = some.iter().map(line).collect();
-        totals
-            .send((&lines, Decline::UnknownCode), async |rows| set_references(&api, rows).await)
-            .await
+        totals.send((&lines, Decline::UnknownCode), async |rows| set_references(&api, rows).await).await
     };
     send_in_parts(global, (count, "code"), rows.chunks(ROWS_MAX), send).await?;
     totals.finish(global, "reference")
 }
 
 async fn set_references(api: &Api, references: Vec<ReferenceRow>) -> Result<PartialNaming> {
-    let RowsDone { index, rows } = api.post(endpoints::SET_REFERENCES, &SetReferences { references, by: None }).await?;
+    let RowsDone { index, rows } =
+        api.post(endpoints::SET_REFERENCES, &SetReferences { references, by: None }).await?;
     let unknown = rows.into_iter().filter_map(|row| row.refused).flat_map(|refusal| refusal.rows).collect();
     Ok(PartialNaming { index, duplicate: false, unknown })
 }

@@ -2,10 +2,10 @@
 
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use events::vocabulary::OperationSettled;
 use crate::features;
 use crate::state::State;
 use events::time::Timestamp;
+use events::vocabulary::OperationSettled;
 
 /// Before feature level 11, a ban did not appear in the history of the devices that it cut off.
 pub(super) fn omits_bans_from_history(state: &State) -> bool {

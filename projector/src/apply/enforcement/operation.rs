@@ -18,9 +18,9 @@ use crate::text::clip;
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{DirectiveView, LicenseState};
 use events::time::Timestamp;
+use events::vocabulary::OperationOrdered;
 use events::vocabulary::operation::{Cause, Settlement};
 use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
-use events::vocabulary::{OperationOrdered, };
 
 /// For this long after a device executed a re-key directive, in milliseconds, a further re-key still counts as
 /// requested. Power may fail before the new secret is on flash.

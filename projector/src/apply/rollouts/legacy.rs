@@ -2,13 +2,13 @@
 
 use crate::apply::outcome::Outcome;
 use crate::apply::step::Step;
-use crate::text::clip;
-use crate::vocabulary::RolloutEnding;
-use events::vocabulary::UpdateCreated;
 use crate::features;
 use crate::state::State;
 use crate::state::rollout_progress::Topic;
 use crate::state::update::{UpdateAttempt, UpdateResult};
+use crate::text::clip;
+use crate::vocabulary::RolloutEnding;
+use events::vocabulary::UpdateCreated;
 
 /// Before feature level 11, rollouts also targeted revoked devices.
 pub(super) fn includes_revoked_devices(state: &State) -> bool {

@@ -6,8 +6,8 @@ use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::bulk_change::{BulkChange, Hits};
-use events::vocabulary::{RequestKeyed, WriteGuarded};
 use events::vocabulary::description::Guarded;
+use events::vocabulary::{RequestKeyed, WriteGuarded};
 use std::collections::BTreeSet;
 
 /// Before feature level 11, there was no audit log.

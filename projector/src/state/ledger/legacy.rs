@@ -31,5 +31,4 @@ impl Ledger {
             |period: Option<Period<'_>>| period.and_then(|it| it.terms.plan.as_deref()).map_or(sold, &rank);
         if size(earlier) > size(Some(latest)) { earlier } else { Some(latest) }
     }
-
 }

@@ -57,14 +57,12 @@ impl Site {
     pub async fn restart_server(&mut self, at: usize) {
         self.servers[at].kill().unwrap();
         let other = Some(format!("127.0.0.1:{}", self.ports[1 - at]));
-        self.until_all("nodes use the other server", |status| status.nats.server == other)
-            .await;
+        self.until_all("nodes use the other server", |status| status.nats.server == other).await;
         self.servers[at] = self.server(at);
     }
 
     pub async fn until_connected(&mut self) {
-        let is_connected =
-            |status: &Status| status.leader.is_some() && status.nats.connected;
+        let is_connected = |status: &Status| status.leader.is_some() && status.nats.connected;
         self.until_all("nodes have a leader and NATS", is_connected).await;
     }
 

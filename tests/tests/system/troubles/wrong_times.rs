@@ -103,8 +103,7 @@ async fn a_node_with_another_history_forwards_no_write_of_a_revoked_token() {
     (0..10).for_each(|number| drop(run(&format!("source ban other.n{number}"))));
     run(&format!("token revoke {}", token.as_str().unwrap()));
     cluster.start(1).unwrap();
-    let differs =
-        |status: &Status| status.troubles.iter().any(|it| it.code == HISTORY_DIFFERS.code);
+    let differs = |status: &Status| status.troubles.iter().any(|it| it.code == HISTORY_DIFFERS.code);
     status_until(cluster, "another history", differs).await;
 
     assert_eq!(write().code, 3);
@@ -197,8 +196,7 @@ async fn two_restarted_nodes_report_the_clock_skew_that_blocks_their_writes() {
     };
     clocks.set_ahead(600);
     cluster.start(2).unwrap();
-    let has_skew =
-        |status: &Status| status.troubles.iter().any(|issue| issue.code == CLOCK_OFF.code);
+    let has_skew = |status: &Status| status.troubles.iter().any(|issue| issue.code == CLOCK_OFF.code);
     for node in [1, 2] {
         let status =
             status_until(cluster, "the skew", |status| status.node == node && has_skew(status)).await;

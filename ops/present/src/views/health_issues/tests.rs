@@ -99,8 +99,7 @@ fn a_health_issue_shared_by_nodes_is_one_line_and_log_facts_come_from_the_newest
 
 #[test]
 fn nodes_with_differing_webhook_receivers_are_grouped_by_configuration() {
-    let statuses =
-        each(three([&[]; 3]), |status| status.webhook_receivers = 7 * (status.node % 2) as u32);
+    let statuses = each(three([&[]; 3]), |status| status.webhook_receivers = 7 * (status.node % 2) as u32);
     assert!(survey(statuses).troubles()[0].cause().ends_with("differ between node-2 and node-1, node-3"));
 }
 

@@ -19,9 +19,7 @@ pub(super) async fn read(api: &Api) -> Result<Vec<PlanView>> {
     match api.get(endpoints::LIST_PLANS).await {
         Ok(catalog) => Ok(catalog.plans),
         // The roles `seller` and `factory` may not read it.
-        Err(error) if refusal_of(&error) == Some(RefusalCode::Forbidden) => {
-            Ok(Vec::new())
-        }
+        Err(error) if refusal_of(&error) == Some(RefusalCode::Forbidden) => Ok(Vec::new()),
         Err(error) => Err(error),
     }
 }

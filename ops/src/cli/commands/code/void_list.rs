@@ -48,29 +48,28 @@ pub(super) async fn void(
             code: PlainCode(Zeroizing::new(order.code.to_string())),
             reason: order.reason.clone(),
         };
-            let codes = some.iter().map(request).collect();
-            match api.post(endpoints::VOID_CODES, &VoidCodes { codes }).await {
-                Ok(RowsDone { index, rows }) => {
-                    results.extend(
-                        some.iter().zip(rows).map(|(order, row)| VoidResult::of(order.line, index, row)),
-                    );
-                    return Ok(());
-                }
-                // One request per code finds the malformed lines.
-                Err(error) => match refusal_of(&error) {
-                    Some(RefusalCode::Malformed) => {}
-                    _ if Confirmation::current() == Confirmation::DryRun => return Err(error),
-                    _ => {
-                        let refused = |order: &VoidOrder| VoidResult {
-                            line: order.line,
-                            done: None,
-                            refused: Some(in_words(&error)),
-                        };
-                        results.extend(some.iter().map(refused));
-                        return Err(error);
-                    }
-                },
+        let codes = some.iter().map(request).collect();
+        match api.post(endpoints::VOID_CODES, &VoidCodes { codes }).await {
+            Ok(RowsDone { index, rows }) => {
+                results
+                    .extend(some.iter().zip(rows).map(|(order, row)| VoidResult::of(order.line, index, row)));
+                return Ok(());
             }
+            // One request per code finds the malformed lines.
+            Err(error) => match refusal_of(&error) {
+                Some(RefusalCode::Malformed) => {}
+                _ if Confirmation::current() == Confirmation::DryRun => return Err(error),
+                _ => {
+                    let refused = |order: &VoidOrder| VoidResult {
+                        line: order.line,
+                        done: None,
+                        refused: Some(in_words(&error)),
+                    };
+                    results.extend(some.iter().map(refused));
+                    return Err(error);
+                }
+            },
+        }
         for order in some {
             let done: Result<Done> = api.post(endpoints::VOID_CODE, &request(order)).await;
             let refused = done.as_ref().err().map(in_words);

@@ -169,8 +169,7 @@ impl LockedStore {
     }
 
     fn change(&self, list: KeyList, key: u32, then: &str) -> KeyChange {
-        let by_hand =
-            || "Install this file on every node, which reloads it. ".to_owned();
+        let by_hand = || "Install this file on every node, which reloads it. ".to_owned();
         let next = deploy_hint(folder_of(self.store.file())).unwrap_or_else(by_hand) + then;
         KeyChange { purpose: list.as_str(), key, keyring: self.store.file().to_owned(), next }
     }

@@ -7,7 +7,7 @@ use crate::cli::shared::adoption::{
 use crate::cli::shared::lots;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::rule_files::read_policies;
-use anyhow::{Context as _, Result, anyhow, };
+use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;

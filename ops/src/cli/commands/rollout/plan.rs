@@ -9,8 +9,8 @@ use events::time::Timestamp;
 use events::vocabulary::rollout::UpdateWindow;
 use nodes_api::PlanUpdate;
 use ops_present::device_list::DeviceList;
-use ops_present::rollouts::{complete_plan, parse_time};
 use ops_present::rollouts::windows::{minute, read_windows};
+use ops_present::rollouts::{complete_plan, parse_time};
 use ops_present::times::Unit;
 use std::path::PathBuf;
 
