@@ -4,7 +4,7 @@
 //!  OTP, components ──▶ boot check ──▶ Machine ◀──▶ shell ◀──▶ NATS, state file, clock, entropy
 //! ```
 //!
-//! - [`machine`] makes every decision and does no I/O. `muster fleet` uses it to run many simulated terminals in one
+//! - [`machine`] makes every decision and does no I/O. `muster dev fleet` uses it to run many simulated terminals in one
 //!   process.
 //! - [`shell`] does the I/O and makes no decisions.
 //! - [`cli`] is the command line.

@@ -22,7 +22,7 @@ from fleet import (
 from wire import shell
 
 FAKETIME = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
-OPTIONS = "--heartbeat-ms 2000" if QUICK else ""
+OPTIONS = "--heartbeat 2s" if QUICK else ""
 DAY = 86_400
 
 
@@ -73,7 +73,7 @@ def wrong_time_service(name, offset):
 
 def restore(cluster, environment=""):
     stop(cluster.nodes[0])
-    shell(f"rm -r cluster/nodes/1/data; env {environment} muster cluster restore --config cluster/nodes/1/node.toml --from backups")
+    shell(f"rm -r cluster/nodes/1/data; env {environment} muster backup restore --config cluster/nodes/1/node.toml --from backups")
     cluster.nodes[0] = cluster.start_node(1, environment)
     until("it is restored", lambda: node_status().get("restore"))
 
@@ -201,14 +201,14 @@ def case_restore_after_jump(released=None):
         updated.stop()
         updated.agent = f"{released}/{updated.agent}"
         updated.start()
-    shell("muster cluster backup --config cluster/nodes/1/node.toml --to backups")
+    shell("muster backup create --config cluster/nodes/1/node.toml --to backups")
     stop(cluster.nodes[0])
     cluster.nodes[0] = cluster.start_node(1, wrong_time_service("node", 300 * DAY))
     until("licenses have ended", lambda: ended.state()["reason"] == rebooted.state()["reason"] == "expired", 200)
     until("a lease is from the future", lambda: (lasting.state()["until"] or 0) > (time.time() + 299 * DAY) * 1000, 200)
     clock("node", 0)
     until("the harm is reported", lambda: has_issue("LICENSES_ENDED_EARLY"))
-    assert subprocess.call(["muster", "cluster", "status"], stdout=subprocess.DEVNULL) != 0
+    assert subprocess.call(["muster", "status"], stdout=subprocess.DEVNULL) != 0
     rebooted.stop()
     renewed = muster(f"license renew {rebooted.license} --days 30 --reason test")["license"]["expires"]
     muster("token create --name shop --role shop --until 90d --reason test")
@@ -241,7 +241,7 @@ def backed_up_without_callout():
     certify(cluster, 0, 90)
     for terminal in terminals:
         terminal.activate()
-    shell("muster cluster backup --config cluster/nodes/1/node.toml --to backups")
+    shell("muster backup create --config cluster/nodes/1/node.toml --to backups")
     return cluster, terminals
 
 
@@ -301,7 +301,7 @@ def case_restore_with_clock_behind():
     restarted = time.time() * 1000
     cluster.nodes[0] = cluster.start_node(1)
     until("the log continues", lambda: node_status()["stamp"] > restarted + 3000)
-    shell("muster cluster backup --config cluster/nodes/1/node.toml --to backups")
+    shell("muster backup create --config cluster/nodes/1/node.toml --to backups")
     backed_up = time.time() * 1000
     restore(cluster, clock("node", -600))
     assert restarted < node_status()["restore"]["recovery_point"] <= backed_up

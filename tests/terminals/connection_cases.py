@@ -30,7 +30,7 @@ TLS, WSS = f"tls://{HOST}:4222", f"wss://{HOST}"
 def case_standby():
     # A full run also outlasts the access token.
     lease, standby = (14, 16) if QUICK else (180, 330)
-    cluster = Cluster("--heartbeat-ms 3000" if QUICK else "")
+    cluster = Cluster("--heartbeat 3s" if QUICK else "")
     cluster.set_lease(lease)
     cluster.start_site()
     terminal = Terminal()
@@ -86,7 +86,7 @@ def slow_case_license_ends_in_standby():
 
 def slow_case_license_dates_between_heartbeats():
     """A player that is refused at a date which the agent knows must not wait for the next heartbeat."""
-    cluster = Cluster("--heartbeat-ms 3600000")
+    cluster = Cluster("--heartbeat 1h")
     cluster.start_site()
     terminal = Terminal()
     muster("plan set basic --entitlement tv --reason test")
@@ -169,7 +169,7 @@ def case_new_terminal_address():
 
 def case_silent_cluster():
     """Nobody could log in again, so a terminal must keep its connection."""
-    cluster, terminal = Cluster("--heartbeat-ms 3000" if QUICK else ""), Terminal()
+    cluster, terminal = Cluster("--heartbeat 3s" if QUICK else ""), Terminal()
     terminal.start()
     until("it asks for a code", lambda: terminal.state()["ask_code"])
     connections = len(terminal.wire.connections)
@@ -353,7 +353,7 @@ def case_tls_handshake_first():
     shell("sed -i '0,/cert_file/s//handshake_first: true, &/' cluster/nats/eu/nats.conf")
     cluster.start_nats()
     assert "handshake_first" in terminal.doctor()["NATS_UNREACHABLE"]
-    until("the node names the setting", lambda: "handshake_first" in shell("muster cluster status 2>&1 || true"))
+    until("the node names the setting", lambda: "handshake_first" in shell("muster status 2>&1 || true"))
 
 
 def slow_case_idle_wake_ups():

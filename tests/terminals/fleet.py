@@ -87,7 +87,7 @@ class Cluster:
         shell(f"""
             ip link set lo up; ip address add {HOST} dev lo
             muster cluster init --dir cluster --region eu --nodes {nodes} --nats-host {HOST} --websocket {options}
-            muster cluster enrol --dir cluster --name edge --role authorizer --until 365d --out edge
+            muster token certificate --dir cluster --name edge --role authorizer --until 365d --out edge
             sed -i '/^\\[api\\]$/a client_authority = "../../ca.pem"' cluster/nodes/*/node.toml
             muster keys create --dir factory
             muster lot create --factory factory --sku BOX-1 --require soc-serial
@@ -108,7 +108,7 @@ class Cluster:
         return start(f"node{node}", f"env {environment} muster node --config cluster/nodes/{node}/node.toml")
 
     def until_ready(self) -> None:
-        until("the cluster is ready", lambda: muster("cluster status"))
+        until("the cluster is ready", lambda: muster("status"))
 
     def connections(self) -> Any:
         return json.loads(shell("curl -fsS http://127.0.0.1:8222/connz"))["connections"]

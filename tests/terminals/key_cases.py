@@ -158,7 +158,7 @@ def case_chip_recovers_offline():
 
 
 def case_replaced_chip():
-    cluster = Cluster("--heartbeat-ms 2000" if QUICK else "")
+    cluster = Cluster("--heartbeat 2s" if QUICK else "")
     cluster.start_site()
     for name in ["tpm", "spare", "pirate"]:
         start_tpm(name)
@@ -166,7 +166,7 @@ def case_replaced_chip():
     use_tpm(owner, "tpm")
     owner.activate()
     node = "--config cluster/nodes/1/node.toml"
-    shell(f"muster cluster backup {node} --to backups; muster device bind {owner.device} --reason test")
+    shell(f"muster backup create {node} --to backups; muster device bind {owner.device} --reason test")
     owner.stop()
     copy = Terminal(owner)
     for terminal, chip in [(copy, "pirate"), (owner, "spare")]:
@@ -183,7 +183,7 @@ def case_replaced_chip():
 
     def restore():
         stop(cluster.nodes[0])
-        shell(f"rm -r cluster/nodes/1/data; muster cluster restore {node} --from backups --until latest")
+        shell(f"rm -r cluster/nodes/1/data; muster backup restore {node} --from backups --until latest")
         cluster.nodes[0] = cluster.start_node(1)
 
     replace_key()
@@ -208,12 +208,12 @@ def case_replaced_chip():
 
 
 def case_many_failed_chips():
-    Cluster("--heartbeat-ms 2000" if QUICK else "")
+    Cluster("--heartbeat 2s" if QUICK else "")
     tpm, terminals = start_tpm("tpm"), [bound_terminal() for _ in range(10)]
     stop(tpm)
 
     def is_reported():
-        return "HARDWARE_KEYS_REFUSED" in shell("muster cluster status --json || true")
+        return "HARDWARE_KEYS_REFUSED" in shell("muster status --json || true")
 
     for group in [terminals[1:], terminals[:1]]:
         assert not is_reported()

@@ -31,9 +31,9 @@ PATIENCE = 90 if QUICK else 300
 class Drill:
     def __init__(self, runbook, options="", nodes=1):
         self.blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs" / runbook).read_text(), re.DOTALL)
-        self.cluster = Cluster(options + (" --heartbeat-ms 2000" if QUICK else ""), nodes)
+        self.cluster = Cluster(options + (" --heartbeat 2s" if QUICK else ""), nodes)
         self.cluster.start_site()
-        self.signer = muster("keys update --dir signer")["public_key"]
+        self.signer = muster("keys create --update-key --dir signer")["public_key"]
         shell("mkdir static; ln -s ../trust.bundle static")
         start("static", "python3 -m http.server --directory static 80")
 
@@ -123,10 +123,10 @@ class Thief:
         self.enter = Wire(250).enter
         shell("mkdir thief; tar c --exclude cluster/nodes/1/data --exclude edge/state cluster edge backups | tar xC thief")
         shell(f"ip address add {HOST} dev lo", self.enter)
-        shell("cd thief; muster cluster restore --config cluster/nodes/1/node.toml --from backups --until latest", self.enter)
+        shell("cd thief; muster backup restore --config cluster/nodes/1/node.toml --from backups --until latest", self.enter)
         start("thief", "env -C thief/cluster/nats/eu nats-server --config own.conf", self.enter)
         start("thief", "env -C thief muster node --config cluster/nodes/1/node.toml", self.enter)
-        until("the thief's cluster runs", lambda: shell("cd thief; muster cluster status", self.enter))
+        until("the thief's cluster runs", lambda: shell("cd thief; muster status", self.enter))
         start("thief", "env -C thief muster authorizer --context edge/context.json --state-dir edge/state", self.enter)
 
     def capture(self, terminal):
@@ -151,7 +151,7 @@ def case_stolen_keyring():
         terminal.stop()
     licenses = {it["license"] for it in muster("license list")}
     node = "--config cluster/nodes/1/node.toml"
-    shell(f"muster cluster backup {node} --to backups")
+    shell(f"muster backup create {node} --to backups")
     earlier = shell("date -u +%FT%T.%3NZ").strip()
 
     # The thief also gets two copies of a terminal: one for tokens, and one with a stolen session.
@@ -210,14 +210,14 @@ def case_stolen_keyring():
     drill.cluster.assert_nobody_is_flagged()
     assert licenses < {it["license"] for it in muster("license list") if it["state"] == "active"}
 
-    shell(f"muster cluster backup {node} --to backups")
+    shell(f"muster backup create {node} --to backups")
     stop(drill.cluster.nodes[0])
-    restore = f"muster cluster restore {node} --from backups --until {earlier}"
+    restore = f"muster backup restore {node} --from backups --until {earlier}"
     shell("rm -r cluster/nodes/1/data; mv cluster/keyring.json current.json; cp thief/cluster/keyring.json cluster")
     assert fails(restore), "with the stolen keyring"
     shell(f"{restore} --allow-stolen-keys")
     forced = drill.cluster.start_node(1)
-    until("the cluster warns", lambda: "TERMINALS_PIN_NEWER_KEYS" in shell("muster cluster status --json || true"))
+    until("the cluster warns", lambda: "TERMINALS_PIN_NEWER_KEYS" in shell("muster status --json || true"))
     assert not is_served(thief.access_token(accomplice))
     stop(forced)
     shell(f"rm -r cluster/nodes/1/data; mv current.json cluster/keyring.json; {restore}")
@@ -266,7 +266,7 @@ def case_new_address():
     drill.cluster.assert_nobody_is_flagged()
 
     # The cluster refuses mistakes that would strand terminals.
-    shell("muster keys update --dir spare; sed 's/\"eu\"/\"ue\"/' cluster/nats/eu/terminals.toml >typo.toml")
+    shell("muster keys create --update-key --dir spare; sed 's/\"eu\"/\"ue\"/' cluster/nats/eu/terminals.toml >typo.toml")
     spare = "--key spare/update.key"
     shell(f"cp trust.bundle old.bundle; muster {sign} {spare} --out trust.bundle; muster keys bundle publish trust.bundle --reason spare")
     assert fails("muster keys bundle publish old.bundle --reason old")

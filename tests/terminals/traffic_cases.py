@@ -27,7 +27,7 @@ def bytes_after_heartbeat(terminal, number):
 
 
 def case_default_traffic():
-    Cluster("--heartbeat-ms 2000" if QUICK else "")
+    Cluster("--heartbeat 2s" if QUICK else "")
     assert int(re.findall(r'ping_interval: "(\d+)s"', Path("cluster/nats/eu/nats.conf").read_text())[0]) > 60
     terminal = Terminal()
     terminal.wire.round_trip = 0.05
@@ -40,7 +40,7 @@ def case_default_traffic():
 
 def case_metered_traffic():
     """The first heartbeat is at a random time in the first hour, so the case uses the first suitable of several terminals."""
-    cluster = Cluster("--heartbeat-ms 3600000")
+    cluster = Cluster("--heartbeat 1h")
     terminals = [Terminal() for _ in range(16)]
     for terminal in terminals:
         terminal.wire.round_trip = 0.05
@@ -63,7 +63,7 @@ def case_metered_traffic():
 
 
 def slow_case_metered_without_license():
-    Cluster("--heartbeat-ms 3600000")
+    Cluster("--heartbeat 1h")
     terminal = Terminal()
     terminal.configure(nats="metered = true")
     terminal.start()

@@ -2,9 +2,9 @@
 //!
 //! ```text
 //!   Restoring ── new generation ──▶ open, takeover pending ── confirmed, see `claim` ──▶ open, statement signed
-//!       └────────── a predecessor serves ───┴──▶ AwaitsOperator ── `cluster take-over` ──────────▲
+//!       └────────── a predecessor serves ───┴──▶ AwaitsOperator ── `backup take-over` ───────────▲
 //!
-//!   open ── a statement names this generation ──▶ Replaced ── `cluster fence lift` ──▶ open, in a new generation
+//!   open ── a statement names this generation ──▶ Replaced ── `backup fence lift` ───▶ open, in a new generation
 //! ```
 //!
 //! Invariants:

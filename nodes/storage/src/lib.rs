@@ -20,7 +20,7 @@
 //!                        └─▶ proven_tree.rs   records how much is verified against a signed checkpoint
 //!   proofs ──────────▶ tree_index/         stores the upper hashes of the Merkle tree
 //!   old segments ────▶ retention/          copies them to the archive, and removes them if so configured
-//!   cluster backup ──▶ backup/             backs up a running node, and restores it
+//!   backup create ───▶ backup/             backs up a running node, and restores it
 //!   history queries ─▶ replay_snapshots.rs projector states at past entries, derived from the log
 //!   expiry ──────────▶ horizon.rs          the state from which history continues; retention/expiry.rs deletes the rest
 //! ```

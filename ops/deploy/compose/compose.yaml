@@ -95,7 +95,7 @@ services:
     environment: { MUSTER_CONTEXT: /state/cluster/context.json, MUSTER_SOURCES: /state/nats }
     healthcheck: { disable: true }
     entrypoint: ["/usr/bin/muster"]
-    command: ["cluster", "status"]
+    command: ["status"]
 
 networks:
   peers: {}

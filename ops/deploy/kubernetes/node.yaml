@@ -65,7 +65,7 @@ spec:
         # volume stays blocked here, because it could vote twice.
         - name: birth
           image: muster:latest
-          args: [node, birth, --wait, --config, /etc/muster/nodes/NODE/node.toml]
+          args: [node, bootstrap, --wait, --config, /etc/muster/nodes/NODE/node.toml]
           resources:
             requests: { cpu: 100m, memory: 64Mi }
             limits: { memory: 1Gi }

@@ -185,7 +185,7 @@ mod tests {
         let hits = &report.rules["new"];
         assert_eq!((hits.findings, report.hit), (20, 20));
         assert_eq!(hits.steps[&OperationKind::Restrict] + hits.held, 20);
-        assert_eq!(report.not_judged, ["scenario pallet"]);
+        assert_eq!(report.not_judged, ["rule pallet"]);
 
         let asks_first = policy("{ challenge = [\"otp\"], within = \"1d\" }, { restrict = \"30d\" }");
         let report = judged(&rules, Some(&asks_first));

@@ -40,7 +40,7 @@ impl Rules {
         let scenarios = self.scenarios.iter().filter(|scenario| !fold.unknown_names_in(scenario).is_empty());
         let policies = self.policies.iter().flat_map(|text| policy::read_adopted(text).unwrap_or_default());
         let policies = policies.filter(|policy| policy.lots.is_some());
-        let scenarios = scenarios.map(|scenario| format!("scenario {}", scenario.name));
+        let scenarios = scenarios.map(|scenario| format!("rule {}", scenario.name));
         scenarios.chain(policies.map(|policy| format!("policy {}", policy.name))).collect()
     }
 }

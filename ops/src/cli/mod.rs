@@ -1,5 +1,5 @@
 //! The command line: a noun, then a verb. This module parses it and dispatches to `commands`. Every command accepts
-//! `--json`. A name from an earlier release stays as a hidden alias.
+//! `--json`.
 
 mod commands;
 mod help;
@@ -153,7 +153,6 @@ enum Command {
 }
 
 pub use ops_install::host::node_health::HEALTH_WITHIN;
-pub use spellings::resolve_alias;
 
 /// How long the process waits at exit for unfinished tasks, such as a node that is still reading its log.
 const ABANDONED_WITHIN: Duration = Duration::from_secs(2);

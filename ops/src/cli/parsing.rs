@@ -5,13 +5,12 @@
 //! - Typographic quotation marks around a word are removed, because the shell does not treat them as quotes.
 //! - An ID may be in uppercase, and may include punctuation from the sentence that it was copied from.
 //! - A typographic dash before a flag is read as two hyphens, because some programs substitute it.
-//! - A guessed command works if it is unambiguous and read-only (`muster health`, `device get`, `update ls`). For any
+//! - A guessed command works if it is unambiguous and read-only (`muster health`, `device get`, `rollout ls`). For any
 //!   other unknown command, the error lists the commands that it may mean.
 //! - An ID may be shortened, and names are case-insensitive ([`super::shared::value_parsers`]).
 
 use super::shared::short_ids::{self, ShortIds};
 use super::shared::value_parsers::with_readers;
-use super::spellings::{ALIASES, resolve_alias};
 use super::suggestions::{by_argument, by_meaning};
 use super::tips::{path_in, with_tips};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -20,18 +19,18 @@ use events::ids::{DeviceId, FlagId, LicenseId, LotId, RolloutId, StationId};
 use events::text::{is_dash, is_quote, trim};
 use std::ffi::OsString;
 
-/// Aliases for read-only verbs, each with the real verbs that it may mean, most likely first.
+/// Guesses for read-only verbs, each with the real verbs that it may mean, most likely first.
 const LOOKS: [(&[&str], &[&str]); 3] = [
     (&["get", "info", "describe", "view", "cat"], &["show", "status", "list"]),
     (&["list", "ls", "all"], &["list", "show", "status"]),
     (&["show", "status", "state"], &["show", "status", "list"]),
 ];
-/// The maximum number of attempts to parse a command line, since both its noun and its verb may be aliases.
+/// The maximum number of attempts to parse a command line, since both its noun and its verb may be guesses.
 const GUESSES_MAX: usize = 3;
 
 /// Parses the command line, or ends the program with an error, as clap does.
 pub(super) fn parse<P: Parser>(command: fn() -> Command, arguments: impl IntoIterator<Item = OsString>) -> P {
-    let mut arguments = resolve_alias(arguments.into_iter().map(plain).collect());
+    let mut arguments = Vec::from_iter(arguments.into_iter().map(plain));
     let ids = ShortIds { context: short_ids::context(&arguments), only_reads: false };
     for _ in 0..GUESSES_MAX {
         let matches = with_readers(command(), &ids).try_get_matches_from(&arguments);
@@ -109,18 +108,12 @@ fn guess(root: &Command, error: &clap::Error, arguments: &[OsString]) -> Guess {
     let at = at + 1;
     let instead = |words: &[&str]| {
         let words = words.iter().map(OsString::from);
-        Guess::This(resolve_alias(
-            [&arguments[..at], &words.collect::<Vec<_>>(), &arguments[at + 1..]].concat(),
-        ))
+        Guess::This([&arguments[..at], &words.collect::<Vec<_>>(), &arguments[at + 1..]].concat())
     };
     let parent = arguments[1..at].iter().filter_map(|word| word.to_str());
     let parent = parent.fold(root, |within, word| within.find_subcommand(word).unwrap_or(within));
     let unknown = unknown.to_lowercase();
-    let exists = |word: &str| {
-        let path = format!("{} {word}", parent.get_name());
-        parent.find_subcommand(word).is_some()
-            || ALIASES.iter().any(|(old, _)| *old == path.trim_start_matches("muster "))
-    };
+    let exists = |word: &str| parent.find_subcommand(word).is_some();
     if std::ptr::eq(parent, root) {
         if unknown == "health" {
             return instead(&["status"]);
@@ -149,7 +142,7 @@ mod tests {
             ("dev_65sdbs2xn6gnmc855210dsh7gg\r", "dev_65sdbs2xn6gnmc855210dsh7gg"),
             ("\u{feff}rol_1\u{a0}", "rol_1"),
             ("\u{2014}json", "--json"),
-            ("\u{2013}\u{2013}for\u{2011}seconds=1\u{2013}2", "--for-seconds=1\u{2013}2"),
+            ("\u{2013}\u{2013}first\u{2011}for=1\u{2013}2", "--first-for=1\u{2013}2"),
             ("\u{2013} see ticket", "\u{2013} see ticket"),
             ("-2h", "-2h"),
             ("\u{201c}dev_1\u{201d}", "dev_1"),
@@ -164,7 +157,7 @@ mod tests {
     }
 
     fn guessed(line: &str) -> Result<String, Vec<String>> {
-        let mut words = resolve_alias(line.split(' ').map(Into::into).collect());
+        let mut words = Vec::from_iter(line.split(' ').map(OsString::from));
         for _ in 0..GUESSES_MAX {
             let Err(error) = crate::cli::Cli::try_parse_from(&words) else { break };
             match guess(&<crate::cli::Cli as clap::CommandFactory>::command(), &error, &words) {
@@ -180,15 +173,15 @@ mod tests {
     #[test]
     fn guessed_command_names_work_for_read_only_commands() {
         for (typed, means) in [
-            ("muster cluster info", "muster status"),
+            ("muster cluster info", "muster cluster status"),
             ("muster --json health", "muster --json status"),
-            ("muster scenarios", "muster rule list"),
+            ("muster rules", "muster rule list"),
             ("muster devices", "muster device list"),
             ("muster code list", "muster code list"),
             ("muster code get", "muster code list"),
-            ("muster update ls", "muster rollout status"),
+            ("muster rollout ls", "muster rollout status"),
             ("muster rollouts", "muster rollout status"),
-            ("muster stations ls", "muster station list"),
+            ("muster lots ls", "muster lot list"),
             (
                 "muster device get dev_65sdbs2xn6gnmc855210dsh7gg",
                 "muster device show dev_65sdbs2xn6gnmc855210dsh7gg",

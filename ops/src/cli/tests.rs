@@ -1,7 +1,7 @@
-//! Checks the set of commands: its size, its examples, its aliases, and the commands that messages suggest.
+//! Checks the set of commands: its size, its examples, and the commands that messages suggest.
 
-use super::spellings::{ALIASES, SUPERSEDED, TOOLS, command_of};
-use super::{command, help, resolve_alias, suggestions, tips};
+use super::spellings::{SUPERSEDED, TOOLS, command_of};
+use super::{command, help, suggestions, tips};
 use clap::Command;
 use events::ids::{DeviceId, FlagId, LicenseId, RolloutId};
 use std::path::Path;
@@ -47,28 +47,10 @@ fn every_example_parses() {
 }
 
 #[test]
-fn an_alias_works_wherever_the_global_flags_are() {
-    for (typed, means) in [
-        (
-            "--context cluster cluster --json backup --to top",
-            "--context cluster backup create --json --to top",
-        ),
-        ("--json top", "--json status --watch"),
-        ("help keys update", "help keys create"),
-        ("cluster help fence lift", "help backup fence lift"),
-        ("retention release help", "retention hold --release help"),
-        ("find cluster status", "find cluster status"),
-    ] {
-        let words = |line: &str| Vec::from_iter(format!("muster {line}").split(' ').map(Into::into));
-        assert_eq!(resolve_alias(words(typed)), words(means));
-    }
-}
-
-#[test]
 fn hidden_commands_exist_and_are_on_the_compatibility_page() {
     let root = command();
     let page = std::fs::read_to_string("../docs/reference/compatibility.md").unwrap();
-    for (old, new) in ALIASES.iter().chain(SUPERSEDED) {
+    for (old, new) in SUPERSEDED {
         assert!(page.contains(&format!("| `{old}` | `{new}` |")) && is_current(&root, new), "{old}");
     }
     for path in TOOLS.iter().chain(SUPERSEDED.iter().map(|(old, _)| old)) {
@@ -120,7 +102,7 @@ fn suggested_in(path: &Path) -> Vec<String> {
 fn messages_suggest_commands_and_flags_by_their_current_names() {
     let root = command();
     let crates =
-        ["authorizer", "control", "nodes", "nodes/api", "nodes/client", "nodes/storage", "ops", "projector"];
+        ["authorizer", "nodes", "nodes/api", "nodes/client", "nodes/storage", "ops", "ops/console", "ops/install", "ops/present", "ops/replay", "projector"];
     let mut lines = crates.map(|name| suggested_in(&Path::new("..").join(name).join("src"))).concat();
     assert!(lines.len() > 300, "{}", lines.len());
     lines.retain(|line| !is_current(&root, line));

@@ -58,7 +58,7 @@ fn stored_signals_give_the_same_result_as_the_log_in_every_case() {
     let Fleet { mut author, mut honest, .. } = fleet(dir.path());
     let (scenarios, policy) =
         (file(dir.path(), "rules.toml", REPLAY), file(dir.path(), "policies.toml", NOTIFY));
-    let rules = ["--scenarios", path(&scenarios), "--policy", path(&policy)];
+    let rules = ["--rules", path(&scenarios), "--policy", path(&policy)];
     let kept = dir.path().join("kept");
     let by_log = |author: &Author, more: &[&str]| what_if(author, &[&rules[..], more].concat());
     let by_kept = |author: &Author, more: &[&str]| {
@@ -142,10 +142,10 @@ fn invalid_rules_are_refused_with_file_and_line_before_the_log_is_read() {
     let policy = file(dir.path(), "all.toml", &NOTIFY.replace("\"clone\"", "[]"));
     let none = file(dir.path(), "none.toml", "# nothing yet\n");
     for (option, path_of, words) in [
-        ("--scenarios", &unknown, "unknown.toml:5: `capacitance`"),
-        ("--scenarios", &empty, "has no rule"),
-        ("--scenarios", &nowhere, "nowhere"),
-        ("--scenarios", &policy, "all.toml:1: `policy` is unknown here"),
+        ("--rules", &unknown, "unknown.toml:5: `capacitance`"),
+        ("--rules", &empty, "has no rule"),
+        ("--rules", &nowhere, "nowhere"),
+        ("--rules", &policy, "all.toml:1: `policy` is unknown here"),
         ("--policy", &policy, "all.toml:2: an empty list"),
         ("--policy", &none, "has no policy"),
         ("--policy", &unknown, "unknown.toml:1: `scenario` is unknown here"),

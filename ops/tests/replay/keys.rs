@@ -70,7 +70,7 @@ fn a_key_change_that_would_lose_history_or_lock_out_nodes_is_refused_and_the_fil
     let unasked = muster(&retire);
     assert_ne!(unasked.code, 0, "no node said that nobody speaks under it: {}", unasked.stdout);
     assert_eq!(std::fs::read(file).unwrap(), before);
-    muster_json(&[&retire[..], &["--danger-unasked"]].concat());
+    muster_json(&[&retire[..], &["--force"]].concat());
     assert!(!numbers(file).contains(&("session".into(), 1, "opens".into())));
     let ran = muster(&["keys", "status", "--keyring", path(&dir.path().join("none.json"))]);
     assert_eq!(ran.code, 2, "{}", ran.stderr);

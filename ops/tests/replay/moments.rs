@@ -52,7 +52,7 @@ fn the_past_state_of_a_device_differs_from_its_current_state() {
     let [data, folder, keyring, file] = &fleet.author.flags();
     let device = fleet.cloned.id.to_string();
     let at = |moment: &str| {
-        muster_json(&["replay", "at", moment, "device", &device, data, folder, keyring, file])["device"]
+        muster_json(&["replay", "at", moment, "--device", &device, data, folder, keyring, file])["device"]
             .clone()
     };
     let before = at(&fleet.quiet.to_string());
@@ -68,7 +68,7 @@ fn the_past_state_of_a_device_differs_from_its_current_state() {
     );
     assert!(!at("now")["operations"][0]["settled"].is_null());
 
-    let early = muster(&["replay", "at", "3", "device", &device, data, folder, keyring, file]);
+    let early = muster(&["replay", "at", "3", "--device", &device, data, folder, keyring, file]);
     assert_eq!(early.code, 4, "{}", early.stderr);
     assert!(early.stderr.contains("is not in the log up to entry 3"), "{}", early.stderr);
     let whole = muster(&["replay", data, folder, keyring, file, "at", "2025-10-09"]);
@@ -156,7 +156,7 @@ fn fence_writes_lists_a_write_whose_commit_record_was_lost() {
     author.stop();
     let ([data, folder, keyring, file], copy) = (&author.flags(), path(&copy));
     let report =
-        muster_json(&["cluster", "fence", "writes", data, copy, folder, keyring, file, "--against", copy]);
+        muster_json(&["backup", "fence", "writes", data, copy, folder, keyring, file, "--against", copy]);
     let [write] = &report["writes"].as_array().unwrap()[..] else { panic!("{report}") };
     assert_eq!((&write["event"]["data"]["sku"], &write["known_committed"]), (&"lost".into(), &false.into()));
 }

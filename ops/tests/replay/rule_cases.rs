@@ -21,7 +21,7 @@ fn the_summary_counts_the_failed_cases() {
         (case(5) + &case(1), 5, "2 cases, 1 failed"),
     ] {
         std::fs::write(dir.path().join("forks.cases.toml"), cases).unwrap();
-        let ran = muster(&["scenario", "test", path(dir.path())]);
+        let ran = muster(&["rule", "test", path(dir.path())]);
         assert_eq!((ran.code, ran.stdout.lines().last()), (code, Some(summary)), "{}", ran.stderr);
     }
 }

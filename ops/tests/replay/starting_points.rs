@@ -46,7 +46,7 @@ fn commands(since: &str, last: u64, dir: &Path) -> Vec<String> {
     vec![
         format!("log cat --from {since}"),
         format!("replay at {since}"),
-        format!("replay at {since} device {device}"),
+        format!("replay at {since} --device {device}"),
         format!("replay --until {since}"),
         format!("replay --since {since}"),
         format!("replay --since {since} --device {device}"),

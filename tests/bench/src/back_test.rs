@@ -75,8 +75,8 @@ fn measure(muster: &Path, data: &Path, keyring: &Path) -> Result<BuildFigures> {
         let said = answer(&mut command)?;
         Ok((started.elapsed().as_secs_f64(), said))
     };
-    let (first_seconds, first) = what_if(["--scenarios", "shipped"])?;
-    let (scenarios_seconds, again) = what_if(["--scenarios", "shipped"])?;
+    let (first_seconds, first) = what_if(["--rules", "shipped"])?;
+    let (scenarios_seconds, again) = what_if(["--rules", "shipped"])?;
     ensure!(first == again, "the cached signals give another result than the log");
     Ok(BuildFigures {
         signals_bytes: super::log_bytes::of(signals.path())?,

@@ -162,7 +162,7 @@ async fn support_resolves_ten_calls_in_the_browser() {
 
 async fn the_update_broke_it(desk: &mut InBrowser, calls: &Calls, staged: &mut TemporaryStage) {
     let (dir, device) = (staged.dir.path().to_owned(), calls.boxes[1].to_string());
-    let key = muster(&dir, &["keys", "update", "--dir", "updates"])["public_key"].take();
+    let key = muster(&dir, &["keys", "create", "--update-key", "--dir", "updates"])["public_key"].take();
     let (home, running) = &mut staged.stage.agents[1];
     running.stop().await.unwrap();
     std::fs::write(prepare(home, key.as_str().unwrap()).join("full"), "").unwrap();
@@ -171,10 +171,10 @@ async fn the_update_broke_it(desk: &mut InBrowser, calls: &Calls, staged: &mut T
     let (url, lot) = (testkit::http::serve_file(vec![2; 1_000]), staged.stage.burned.lot);
     for line in [
         format!(
-            "update sign --key updates/update.key --artifact artifact --kind raw --firmware 2 --lot {lot} --url {url} --out offer"
+            "rollout sign --key updates/update.key --artifact artifact --kind raw --firmware 2 --lot {lot} --url {url} --out offer"
         ),
         format!(
-            "update create offer --public-key updates/update.pub --first {device} --reason security --context context.json"
+            "rollout create offer --public-key updates/update.pub --first {device} --reason security --context context.json"
         ),
     ] {
         muster(&dir, &line.split(' ').collect::<Vec<_>>());

@@ -71,7 +71,7 @@ async fn rollouts_challenges_and_scenarios_are_managed_in_the_browser_with_and_w
     let mut staged = tests::staged(3).await;
     let dir = staged.dir.path().to_owned();
     let key =
-        muster(&dir, &["keys", "update", "--dir", "updates"])["public_key"].as_str().unwrap().to_owned();
+        muster(&dir, &["keys", "create", "--update-key", "--dir", "updates"])["public_key"].as_str().unwrap().to_owned();
     let mut folders = Vec::new();
     for (home, running) in &mut staged.stage.agents {
         running.stop().await.unwrap();
@@ -79,7 +79,7 @@ async fn rollouts_challenges_and_scenarios_are_managed_in_the_browser_with_and_w
         *running = home.run().unwrap();
     }
     let first = staged.stage.agents[0].0.device.to_string();
-    muster(&dir, &["update", "group", "lab", "--add", &first, "--context", "context.json"]);
+    muster(&dir, &["rollout", "group", "lab", "--add", &first, "--context", "context.json"]);
     let lot = staged.stage.burned.lot.to_string();
 
     let address = console_of(&staged.stage).await;
@@ -93,7 +93,7 @@ async fn rollouts_challenges_and_scenarios_are_managed_in_the_browser_with_and_w
         browser.let_scripts_run(has_script);
         let offer = dir.join(format!("{firmware}.offer"));
         let sign =
-            ["update", "sign", "--key", "updates/update.key", "--artifact", "artifact", "--kind", "raw"];
+            ["rollout", "sign", "--key", "updates/update.key", "--artifact", "artifact", "--kind", "raw"];
         let version = firmware.to_string();
         let what = ["--firmware", &version, "--lot", &lot, "--url", &url, "--out", offer.to_str().unwrap()];
         muster(&dir, &[&sign[..], &what].concat());

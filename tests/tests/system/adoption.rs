@@ -21,7 +21,7 @@ async fn a_policy_with_no_immediate_effect_shows_false_positives_on_history_and_
     };
     std::fs::write(dir.path().join("new.toml"), EACH_NEW_CUSTOMER).unwrap();
     std::fs::write(dir.path().join("strict.toml"), RESTRICT).unwrap();
-    assert!(run("scenario add new.toml --blind").get("honest_fleet").is_none());
+    assert!(run("rule add new.toml --skip-tests").get("honest_fleet").is_none());
 
     let plan = run("policy adopt strict.toml --reason tried --since 1d");
     let fleet = &plan["honest_fleet"];

@@ -57,7 +57,7 @@ async fn every_node_lists_each_authorizer_once_across_a_mode_change_and_restarts
     let counts = json!({ "allowed": 2, "refused": { "no_token": 1 }, "would_refuse": { "no_token": 2 } });
     expect(cluster, "the counts", |list| row_of_first(list)["requests"] == counts).await;
 
-    let status = ["cluster", "status", "--context", cluster.files.context.to_str().unwrap(), "--json"];
+    let status = ["status", "--context", cluster.files.context.to_str().unwrap(), "--json"];
     let printed: Value = serde_json::from_str(&muster(dir.path(), &status).stdout).unwrap();
     let list: Vec<AuthorizerView> = serde_json::from_value(printed["authorizers"].clone()).unwrap();
     assert_eq!(row_of_first(&list)["requests"], counts);

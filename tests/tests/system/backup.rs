@@ -8,7 +8,7 @@ use std::process::Command;
 const FIRST_SEGMENT: &str = "data/log/segment-0000000000000001.log";
 
 fn back_up(dir: &Path) -> (PathBuf, u64, u64) {
-    let report = muster_json(dir, &["cluster", "backup", "--config", "nodes/1/node.toml", "--to", "backups"]);
+    let report = muster_json(dir, &["backup", "create", "--config", "nodes/1/node.toml", "--to", "backups"]);
     let number = |field: &str| report[field].as_u64().unwrap();
     (
         dir.join(report["backup"].as_str().unwrap()),
@@ -45,7 +45,7 @@ async fn a_backup_is_incremental_and_an_invalid_one_is_refused_with_the_cause() 
     );
     assert_refused(
         dir,
-        "cluster restore --config nodes/1/node.toml --from backups/node-1/unfinished",
+        "backup restore --config nodes/1/node.toml --from backups/node-1/unfinished",
         5,
         "was interrupted",
     );
@@ -59,11 +59,11 @@ async fn a_backup_is_incremental_and_an_invalid_one_is_refused_with_the_cause() 
     run(&second, "sha256sum --quiet -c SHA256SUMS");
     muster_json(
         dir,
-        &["cluster", "restore", "--check", "--config", "nodes/1/node.toml", "--from", "backups"],
+        &["backup", "restore", "--check", "--config", "nodes/1/node.toml", "--from", "backups"],
     );
-    assert_refused(dir, "cluster backup --config nodes/1/node.toml --to nodes/1/data/b", 2, "is inside");
+    assert_refused(dir, "backup create --config nodes/1/node.toml --to nodes/1/data/b", 2, "is inside");
 
-    let restore = |from: &str| format!("cluster restore --config nodes/1/node.toml --from {from}");
+    let restore = |from: &str| format!("backup restore --config nodes/1/node.toml --from {from}");
     cluster.kill(1).unwrap();
     let start = std::time::Instant::now();
     while cluster.leader().await.is_none() {
@@ -81,14 +81,14 @@ async fn a_backup_is_incremental_and_an_invalid_one_is_refused_with_the_cause() 
     assert_refused(dir, &restore("backups"), 2, "is not empty");
     assert_refused(
         dir,
-        "cluster restore --config nodes/2/node.toml --from backups/node-1",
+        "backup restore --config nodes/2/node.toml --from backups/node-1",
         2,
         "belongs to node 1",
     );
     muster_json(dir, &["cluster", "init", "--dir", "other", "--nats", "nats://127.0.0.1:1"]);
     assert_refused(
         dir,
-        "cluster restore --config other/nodes/1/node.toml --from backups",
+        "backup restore --config other/nodes/1/node.toml --from backups",
         2,
         "belongs to cluster",
     );

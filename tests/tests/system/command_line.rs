@@ -253,7 +253,7 @@ fn in_json_mode_a_failure_is_also_one_document() {
     let dir = tempfile::tempdir().unwrap();
     laid_out(dir.path());
     // The status output already says that no node responds, so no separate error is printed.
-    let ran = muster(dir.path(), &["cluster", "status", "--json", "--context", "c/context.json"]);
+    let ran = muster(dir.path(), &["status", "--json", "--context", "c/context.json"]);
     assert_eq!((ran.code, ran.stdout.lines().count()), (3, 1), "{}", ran.stdout);
     let status: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
     assert_eq!(status["nodes"].as_array().unwrap().len(), 3);

@@ -38,7 +38,7 @@ async fn changed_certificates_and_tokens_take_effect_and_incomplete_files_are_ig
     let run = |line: &str| muster_json(dir, &line.split(' ').collect::<Vec<_>>());
     let copy = |from: &str, to: &str| fs::copy(dir.join(from), dir.join(to)).unwrap();
     for name in ["edge", "renewed"] {
-        run(&format!("cluster enrol --dir . --name {name} --role authorizer --until 90d --out {name}"));
+        run(&format!("token certificate --dir . --name {name} --role authorizer --until 90d --out {name}"));
     }
     let context = dir.join("edge/context.json");
     let authorizer =

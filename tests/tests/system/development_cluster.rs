@@ -78,7 +78,7 @@ fn a_killed_development_cluster_leaves_no_process_behind() {
 fn commands_keep_using_the_first_development_cluster_when_a_second_starts_in_the_same_folder() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = || {
-        crate::support::muster_json(dir.path(), &["cluster", "status"])["nodes"][0]["status"]["cluster"]
+        crate::support::muster_json(dir.path(), &["status"])["nodes"][0]["status"]["cluster"]
             .clone()
     };
     let mut first = up_by(dir.path(), &["--nodes", "1"]);
@@ -161,7 +161,7 @@ fn the_demo_needs_only_one_binary_and_ends_with_the_owner_playing() {
         (show("find order-1001"), show("find SN-0007"), show("flag list"), show("case list --json"));
     let (plans, customer, rollouts) =
         (show("plan list"), show("find ada@example.com"), show("rollout status"));
-    let overview: serde_json::Value = serde_json::from_str(&show("top --json")).unwrap();
+    let overview: serde_json::Value = serde_json::from_str(&show("status --watch --json")).unwrap();
     child.kill().unwrap();
     child.wait().unwrap();
     wait_until_gone(dir.path());

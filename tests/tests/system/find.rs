@@ -61,7 +61,7 @@ async fn a_terminal_is_found_by_details_that_a_customer_reads_out_until_they_are
     let why = muster(dir, &["--context", &context, "device", "explain", &devices[1]]).stdout;
     assert!(why.starts_with(&format!("{} is legitimate, licensed until", devices[1])), "{why}");
     assert!(why.contains("label         SN 0070-12"), "{why}");
-    let top = with(&["top"]);
+    let top = with(&["status", "--watch"]);
     assert_eq!((&top["devices"], &top["legitimacy"]["legitimate"]), (&10.into(), &10.into()), "{top}");
     assert!(top["heartbeats_per_second"].as_f64().unwrap() > 0.0, "{top}");
     assert_eq!(top["nodes"].as_array().unwrap().len(), 3);

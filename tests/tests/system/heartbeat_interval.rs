@@ -12,7 +12,7 @@ async fn a_long_interval_is_reported_and_a_lease_that_cannot_be_renewed_is_refus
         muster(staged.dir.path(), &arguments)
     };
     let shows =
-        |interval: &str| run("cluster status").stdout.contains(&format!("heartbeat interval: {interval}\n"));
+        |interval: &str| run("status").stdout.contains(&format!("heartbeat interval: {interval}\n"));
 
     let dry_run = run("cluster set-heartbeat 2h --reason test --dry-run");
     assert!(dry_run.code == 0 && dry_run.stdout.contains("nothing was changed"), "{}", dry_run.stderr);
@@ -26,14 +26,14 @@ async fn a_long_interval_is_reported_and_a_lease_that_cannot_be_renewed_is_refus
     );
     assert!(shows("2 hours"));
 
-    let issued = run("code issue --count 1 --out short.csv --lease-hours 3");
+    let issued = run("code issue --count 1 --out short.csv --lease 3h");
     assert!(
         issued.code == 2 && issued.stderr.contains("two heartbeat intervals (4 hours)"),
         "{}",
         issued.stderr
     );
     assert!(!staged.dir.path().join("short.csv").exists());
-    assert_eq!(run("code issue --count 1 --out long.csv --lease-hours 4").stderr, "");
+    assert_eq!(run("code issue --count 1 --out long.csv --lease 4h").stderr, "");
 
     let refused = run("cluster set-heartbeat 3h --reason test");
     assert!(refused.code == 4 && refused.stderr.contains("at most 2 hours"), "{}", refused.stderr);

@@ -106,7 +106,7 @@ fn a_node_accepts_its_bootstrap_file_in_any_encoding_only_before_it_has_a_log() 
     let give = |text: &str| {
         std::fs::write(at("input"), text).unwrap();
         let mut birth = std::process::Command::new(tests::muster());
-        birth.args(["node", "birth", "--config"]).arg(at("nodes/1/node.toml"));
+        birth.args(["node", "bootstrap", "--config"]).arg(at("nodes/1/node.toml"));
         let code = birth.stdin(std::fs::File::open(at("input")).unwrap()).output().unwrap().status.code();
         (code.unwrap(), std::fs::read_to_string(at("nodes/1/data/birth.json")).ok())
     };

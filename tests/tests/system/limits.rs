@@ -18,7 +18,7 @@ fn a_disk_image_or_an_endless_device_in_place_of_a_file_is_refused_with_the_limi
             ("policy check", 16),
             ("node --config", 16),
             ("replay --data c --keyring", 16),
-            ("update create --reason new --public-key key", 16),
+            ("rollout create --reason new --public-key key", 16),
             ("station verify --dir c --otp otp --component=soc-serial=", 16),
         ] {
             let line = format!("--context c/context.json {command} {file}").replace("= ", "=");

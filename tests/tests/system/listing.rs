@@ -202,7 +202,7 @@ async fn a_refusal_has_the_code_from_the_openapi_document_in_text_and_json_outpu
 #[tokio::test(flavor = "multi_thread")]
 async fn code_issues_are_listed_through_the_last_page() {
     let node = Node::start().await;
-    let ran = node.command(&["code", "show", "--json"]).output().await.unwrap();
+    let ran = node.command(&["code", "list", "--json"]).output().await.unwrap();
     let shown: Value = serde_json::from_slice(&ran.stdout).unwrap();
     let batches: Vec<_> = shown["batches"].as_array().unwrap().iter().map(|issue| &issue["batch"]).collect();
     assert_eq!(batches, [&json!(CodeBatchId::from_bytes([1; 8])), &json!(CodeBatchId::from_bytes([2; 8]))]);

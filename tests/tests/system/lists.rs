@@ -82,7 +82,7 @@ async fn a_list_changes_the_listed_devices_and_unknown_ones_leave_nothing_in_the
     save(&format!("device,label\n{rows}"));
     let orders = run(&["device", "notify", "--list", "list.csv", "--reason", "unknown"]);
     assert!(orders.code == 4 && orders.stderr.contains("250 of 1,200 rows"), "{}", orders.stderr);
-    let group = run(&["update", "group", "lab", "--add-file", "list.csv"]);
+    let group = run(&["rollout", "group", "lab", "--add-file", "list.csv"]);
     assert!(group.code == 4 && group.stderr.contains("1200 of 1200 devices"), "{}", group.stderr);
     save(&format!("device,label\n{rows}{},SN 2\n{},{}\n", ids[3], ids[4], "x".repeat(65)));
     let labels = run(&["device", "label", "--list", "list.csv"]);

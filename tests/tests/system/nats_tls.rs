@@ -223,7 +223,7 @@ fn source_init_without_tls_warns_and_a_certificate_can_be_added_later() {
     assert!(ran.code == 0 && ran.stdout.contains("Nothing is encrypted"), "{}{}", ran.stdout, ran.stderr);
     let config = || std::fs::read_to_string(dir.path().join("nats/nats.conf")).unwrap();
     assert!(!config().contains("tls"));
-    let certify = ["source", "certify", "--dir", "nats", "--tls-cert", "tls.pem", "--tls-key", "tls.key"];
+    let certify = ["source", "set", "--dir", "nats", "--tls-cert", "tls.pem", "--tls-key", "tls.key"];
     muster_json(dir.path(), &certify);
     assert!(config().contains(&format!("cert_file: \"{}\"", dir.path().join("tls.pem").display())));
 }

@@ -89,13 +89,13 @@ async fn a_client_with_a_cluster_certificate_needs_no_token_for_what_its_role_al
     let mut node = Command::new(tests::muster());
     node.args(["node", "--config"]).arg(&config);
     let mut node = children::spawn("node", node, &dir.path().join("log")).unwrap();
-    let enrol = ["cluster", "enrol", "--dir", "c", "--until", "2099-12-31"];
+    let enrol = ["token", "certificate", "--dir", "c", "--until", "2099-12-31"];
     muster_json(dir.path(), &[&enrol[..], &["--name", "kim", "--role", "viewer", "--out", "kim"]].concat());
     let context = std::fs::read_to_string(dir.path().join("kim/context.json")).unwrap();
     assert!(!context.contains("token") && !context.contains("keyring"), "{context}");
 
     let kim = ["--context", "kim/context.json"];
-    until_held(dir.path(), &[&["cluster", "status"][..], &kim].concat()).await;
+    until_held(dir.path(), &[&["status"][..], &kim].concat()).await;
     let clear = ["flag", "clear", "fla_0000000000000", "--reason", "r"];
     let refused = muster(dir.path(), &[&clear[..], &kim].concat());
     assert!(refused.code == 4 && refused.stderr.contains("kim has the role viewer"), "{}", refused.stderr);
@@ -104,7 +104,7 @@ async fn a_client_with_a_cluster_certificate_needs_no_token_for_what_its_role_al
     let without = context.lines().filter(|line| !line.contains("operator.")).collect::<Vec<_>>().join("\n");
     let without = without.replace("\"client\": {\n  },\n", "");
     std::fs::write(dir.path().join("nobody.json"), without).unwrap();
-    let unsaid = muster(dir.path(), &[&["cluster", "status"][..], &nobody].concat());
+    let unsaid = muster(dir.path(), &[&["status"][..], &nobody].concat());
     assert!(unsaid.code == 2 && unsaid.stderr.contains("needs `token`, or `client`"), "{}", unsaid.stderr);
     let over =
         [&enrol[..4], &["--until", "2020-01-01", "--name", "kim", "--role", "admin", "--out", "k"]].concat();
@@ -123,7 +123,7 @@ async fn a_node_and_a_console_survive_sighup_and_the_api_serves_a_renewed_certif
     };
     let mut node = start("node", &["node", "--config", config.to_str().unwrap()]);
     let mut console = start("console", &["console", "--context", "c/context.json"]);
-    let status = ["cluster", "status", "--context", "c/context.json"];
+    let status = ["status", "--context", "c/context.json"];
     until_held(dir.path(), &status).await;
     until("the console", || {
         std::fs::read_to_string(console.log()).unwrap().contains("http://").then_some(())

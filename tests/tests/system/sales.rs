@@ -61,16 +61,16 @@ async fn codes_that_are_registered_late_grant_the_sold_terms_and_licenses_can_be
     let late = CommandLine { dir: desk.dir, context: unreachable(&stage.context_file) };
     let issue =
         ["code", "issue", "--count", "2", "--out", "late.csv", "--plan", "gold", "--entitlement", "uhd,dvr"];
-    let terms = ["--term-days", "30", "--lease-hours", "6", "--reseller", "kiosk"];
+    let terms = ["--for", "30d", "--lease", "6h", "--reseller", "kiosk"];
     let ran = late.ran(&[&issue[..], &terms].concat());
     assert!(ran.code == 3 && ran.stderr.contains("--resume late.csv"), "{}", ran.stderr);
     let ran = desk.ran(&["code", "issue", "--resume", "late.csv", "--reseller", "somebody"]);
     assert!(ran.code == 2 && ran.stderr.contains("by kiosk"), "{}", ran.stderr);
     let told = desk.done(&["code", "issue", "--resume", "late.csv"]);
     assert_eq!((&told["count"], &told["duplicate"]), (&2.into(), &false.into()));
-    let told = desk.done(&["code", "issue", "--resume", "late.csv", "--term-days", "30"]);
+    let told = desk.done(&["code", "issue", "--resume", "late.csv", "--for", "30d"]);
     assert_eq!(told["duplicate"], true, "{told}");
-    let shown = desk.done(&["code", "show"]);
+    let shown = desk.done(&["code", "list"]);
     let issues = shown["batches"].as_array().unwrap();
     let gold = issues.iter().find(|issue| issue["plan"]["name"] == "gold").unwrap();
     let plan = serde_json::json!({
@@ -160,27 +160,25 @@ async fn a_terminal_stops_when_its_license_is_cancelled_or_its_order_voided_and_
     desk.license(&["change", "--list", "paid.csv"]);
     plays(true).await;
 
-    desk.done(&["code", "issue", "--count", "1", "--out", "lost.csv", "--reference", "order 9"]);
-    let replace = ["code", "replace", "--reference", "order 9", "--out", "new.csv", "--reason", "lost"];
+    desk.done(&["code", "issue", "--count", "1", "--out", "lost.csv", "--order", "order 9"]);
+    let replace = ["code", "replace", "--order", "order 9", "--out", "new.csv", "--reason", "lost"];
     assert_eq!([&desk.done(&replace)["duplicate"], &desk.done(&replace)["duplicate"]], [false, true]);
     desk.done(&["license", "reference", id, "order 8"]);
-    assert_eq!(desk.done(&["code", "void", "--reference", "order 8", "--reason", "refund"])["licenses"], 1);
+    assert_eq!(desk.done(&["code", "void", "--order", "order 8", "--reason", "refund"])["licenses"], 1);
     plays(false).await;
     let code = provisioning::codes::read_codes(&desk.dir.join("new.csv")).unwrap().remove(0);
     home.activate(&code.to_string()).await.unwrap();
     plays(true).await;
-    let sold = desk.done(&["code", "list", "--reference", "order 9"]);
+    let sold = desk.done(&["code", "list", "--order", "order 9"]);
     assert_eq!([&sold[0]["fate"], &sold[1]["redeemed"]["device"]], ["void", &device]);
     assert_eq!(reason(), Value::Null);
 
     let renewed = sold[1]["license"].as_str().unwrap();
     desk.license(&["pay", renewed, "--reference", "invoice", "--credit", "30d"]);
-    for flag in ["--reference", "--order"] {
-        assert_eq!(desk.done(&["code", "void", flag, "order 9", "--reason", "refund"])["licenses"], 0);
+        assert_eq!(desk.done(&["code", "void", "--order", "order 9", "--reason", "refund"])["licenses"], 0);
         let statement = desk.done(&["license", "statement", renewed]);
         assert_eq!(statement["payments"][0]["refunded"], true);
         assert_eq!(statement["term"]["status"], "active");
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,7 +202,7 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     assert_eq!(days(change("renew", &["--days", "30"])), 30);
 
     let issued = desk.done(&words(
-        "code issue --count 2 --out cards.csv --top-up --term-days 10 --plan sports --entitlement football",
+        "code issue --count 2 --out cards.csv --top-up --for 10d --plan sports --entitlement football",
     ));
     let batch = issued["batch"].as_str().unwrap();
     assert_eq!(
@@ -231,16 +229,16 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
 
     desk.done(&["code", "void", "--batch", batch, "--reason", "lost in the mail"]);
     assert_eq!(desk.done(&["code", "restore", "--id", spare, "--reason", "it came"])["duplicate"], false);
-    assert_eq!(desk.done(&words("code show --reseller DIRECT"))["batches"][0]["used"], 1);
-    assert_eq!(desk.done(&words("code resellers"))[1]["issued"], 2);
+    assert_eq!(desk.done(&words("code list --reseller DIRECT"))["batches"][0]["used"], 1);
+    assert_eq!(desk.done(&words("code list --resellers"))[1]["issued"], 2);
 
     let all = first["batch"].as_str().unwrap();
     let renewed = desk.license(&["change", "--batch", all, "--action", "renew", "--ends", "2099-12-31"]);
     assert_eq!(renewed.as_array().unwrap().len(), 8);
-    let large = desk.done(&words("large-change list"))[0]["id"].to_string();
-    let table = desk.ran(&words("large-change list")).stdout;
+    let large = desk.done(&words("bulk-change list"))[0]["id"].to_string();
+    let table = desk.ran(&words("bulk-change list")).stdout;
     assert!(table.lines().nth(1).unwrap().split("  ").any(|cell| cell.trim() == "8"), "{table}");
-    let undo = |flag| desk.done(&["large-change", "undo", &large, "--reason", "the wrong year", flag]);
+    let undo = |flag| desk.done(&["bulk-change", "undo", &large, "--reason", "the wrong year", flag]);
     assert_eq!(undo("--dry-run")["count"], 8);
     assert_ne!(days(desk.done(&["license", "show", id])), 45, "a dry run changes nothing");
     undo("--yes");
@@ -256,6 +254,6 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
         callers.as_array().unwrap().iter().any(|it| it["name"] == "operator" && it["role"] == "admin"),
         "{callers}"
     );
-    let entry = muster(desk.dir, &words("node token --name kim --job support,Billing")).stdout;
+    let entry = muster(desk.dir, &words("node token --name kim --user-role support,Billing")).stdout;
     assert!(entry.contains("name = \"kim\"\njobs = [\"support\", \"billing\"]\n"), "{entry}");
 }

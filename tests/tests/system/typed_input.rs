@@ -94,10 +94,9 @@ async fn typed_input_is_parsed_as_intended_or_refused() {
 
 fn terms(person: &Person<'_>, license: &str) {
     let issue = "code issue --count 1 --out";
-    person.sees(&format!("{issue} a.csv --term-days 12m"), 2, &["12min for minutes, or 12months"]);
-    person.sees(&format!("{issue} a.csv --term-days 12w --reseller Büro~Süd"), 0, &["84 days", "3 days"]);
-    person.sees(&format!("{issue} b.csv --term-days 99999 --allow-distant-date"), 0, &["99999 days"]);
-    let _ = person.gets(&format!("{issue} c.csv --term-days 99999 --far-off"));
+    person.sees(&format!("{issue} a.csv --for 12m"), 2, &["12min for minutes, or 12months"]);
+    person.sees(&format!("{issue} a.csv --for 12w --reseller Büro~Süd"), 0, &["84 days", "3 days"]);
+    person.sees(&format!("{issue} b.csv --for 99999d --allow-distant-date"), 0, &["99999 days"]);
     person.sees(&format!("license renew {license} --reason paid --until 12m"), 2, &["is ambiguous"]);
     let for_ever = format!("license renew {license} --reason paid --until 9999-12-31");
     person.sees(&for_ever, 0, &["warning: the end date 9999-12-31"]);
@@ -112,10 +111,10 @@ fn names(person: &Person<'_>, device: &str, license: &Value) {
     person.sees("license list --reference Muller~7", 0, &["knows no reference Muller 7 (did you mean"]);
     let reseller = text(&license["reseller"]).to_uppercase();
     assert!(person.gets(&format!("license list --state Active --reseller {reseller}"))[0].is_object());
-    let _ = person.gets("scenario allow Reseller~bu\u{308}ro~su\u{308}d --for 1h --reason test");
-    assert_eq!(person.gets("scenario list")["allowed"][0]["subject"]["reseller"], "Büro Süd");
-    let _ = person.gets(&format!("update group Lab --add {device}"));
-    assert_eq!(person.gets("update group LAB")["groups"][0]["group"], "lab");
+    let _ = person.gets("rule allow Reseller~bu\u{308}ro~su\u{308}d --for 1h --reason test");
+    assert_eq!(person.gets("rule list")["allowed"][0]["subject"]["reseller"], "Büro Süd");
+    let _ = person.gets(&format!("rollout group Lab --add {device}"));
+    assert_eq!(person.gets("rollout group LAB")["groups"][0]["group"], "lab");
 }
 
 fn short_ids(person: &Person<'_>, (device, other): (&str, &str), license: &Value, lot: &str) {
@@ -148,18 +147,18 @@ fn short_ids(person: &Person<'_>, (device, other): (&str, &str), license: &Value
 }
 
 fn windows(person: &Person<'_>, lot: &str) {
-    muster_json(person.0, &["keys", "update", "--dir", "updates"]);
+    muster_json(person.0, &["keys", "create", "--update-key", "--dir", "updates"]);
     let sign =
-        "update sign --key updates/update.key --artifact context.json --firmware 9 --kind raw --out offer";
+        "rollout sign --key updates/update.key --artifact context.json --firmware 9 --kind raw --out offer";
     let signed = person.gets(&format!("{sign} --lot {lot} --url https://updates.example/9"));
     let nights = "Monday to Friday from 22:00 to 06:00 of the next day";
-    let create = "update create offer --public-key updates/update.pub --reason test";
+    let create = "rollout create offer --public-key updates/update.pub --reason test";
     person.sees(
         &format!("{create} --window mon-fri~22:00-06:00"),
         0,
         &[nights, "1% of the terminals for 1 day"],
     );
-    let status = format!("update status {}", &text(&signed["rollout"])[4..9]);
+    let status = format!("rollout status {}", &text(&signed["rollout"])[4..9]);
     person.sees(&status, 0, &[nights]);
     let window = serde_json::json!([{ "from_minute": 1_320, "until_minute": 360, "days": 31 }]);
     assert_eq!(person.gets(&status)["plan"]["windows"], window);
@@ -176,8 +175,7 @@ fn filters(person: &Person<'_>, shop: &str) {
         (format!("device list --source {shop}x"), meant.as_str()),
         ("device list --region mars".to_owned(), "knows no region mars"),
         ("license list --reseller Büro~Sued".to_owned(), "did you mean `Büro Süd`"),
-        ("flag list --scenario Zombi".to_owned(), "did you mean `zombie`"),
-        ("operation held --policy nobody".to_owned(), "knows no policy nobody"),
+        ("flag list --rule Zombi".to_owned(), "did you mean `zombie`"),
         ("case list --policy nobody".to_owned(), "knows no policy nobody"),
         (format!("case list --device {nobody}"), "knows no device"),
         (format!("operation list --json --device {nobody}"), "knows no device"),

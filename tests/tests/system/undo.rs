@@ -83,7 +83,7 @@ async fn one_command_undoes_automated_actions_on_many_devices_and_a_list_is_appl
             .args("device revoke --list list.txt --reason twice --yes".split(' '));
         assert!(revoke.env("USER", "").current_dir(dir.path()).status().unwrap().success());
     }
-    assert_eq!(run(&["large-change", "list"]).stdout.matches("twice").count(), 2);
+    assert_eq!(run(&["bulk-change", "list"]).stdout.matches("twice").count(), 2);
 
     // A month may end while the test runs.
     let month: serde_json::Value =
@@ -122,8 +122,8 @@ async fn the_report_includes_older_flags_that_await_approval_or_were_acted_on() 
     let policy =
         "[policy.clone]\nwhen = { flag = \"clone\" }\nsteps = [{ restrict = \"1h\", approvals = 1 }]\n";
     std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
-    run("policy adopt policy.toml --blind --reason test");
-    let waiting = || run("case list --asks")[0]["case"].as_str().map(ToOwned::to_owned);
+    run("policy adopt policy.toml --skip-tests --reason test");
+    let waiting = || run("case list --needs-approval")[0]["case"].as_str().map(ToOwned::to_owned);
     let case = tests::wait::until("a request for approval", waiting).await;
 
     let since = next_index().await;
@@ -157,10 +157,10 @@ async fn one_command_settles_the_flags_cases_and_held_steps_of_a_rule() {
         muster(dir.path(), &words)
     };
     let count = |line| serde_json::from_str::<Vec<Value>>(&run(line).stdout).unwrap().len();
-    let counts = || ["flag list --kind clone", "case list", "operation held"].map(count);
+    let counts = || ["flag list --kind clone", "case list", "approval list"].map(count);
     let policy = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ restrict = \"1h\" }]\n";
     std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
-    assert_eq!(run("policy adopt policy.toml --blind --beyond-breaker --reason test").code, 0);
+    assert_eq!(run("policy adopt policy.toml --skip-tests --beyond-breaker --reason test").code, 0);
     assert_eq!(run("case decide --rule clones --reverse --reason test").code, 4);
     for write in [
         "case decide --all --reverse",
@@ -170,7 +170,7 @@ async fn one_command_settles_the_flags_cases_and_held_steps_of_a_rule() {
     ] {
         assert_eq!(run(&format!("{write} --dry-run --reason test")).code, 0, "{write}");
     }
-    assert_eq!((counts(), count("approval list")), ([30, 10, 20], 20));
+    assert_eq!(counts(), [30, 10, 20]);
     let held = serde_json::from_str::<Value>(&run("approval list").stdout).unwrap()[0]["id"].take();
     assert_eq!(run(&format!("approval reject {} --reason test", held.as_str().unwrap())).code, 0);
     assert_eq!(counts(), [29, 10, 19]);

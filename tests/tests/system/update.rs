@@ -82,20 +82,20 @@ impl RolloutCommands<'_> {
         let (key, firmware, out) = (at("updates/update.key"), firmware.to_string(), at("offer"));
         let artifact = at("artifact");
         let sign =
-            ["update", "sign", "--key", &key, "--artifact", &artifact, "--firmware", &firmware, "--floor"];
+            ["rollout", "sign", "--key", &key, "--artifact", &artifact, "--firmware", &firmware, "--floor"];
         let sign =
             [&sign[..], &[&firmware, "--lot", &self.lot, "--kind", "raw", "--url", url, "--out", &out]];
         muster_json(self.dir, &sign.concat());
         let public = at("updates/update.pub");
         let create =
-            ["update", "create", &out, "--public-key", &public, "--phase", "1000:0h", "--sample", "1"];
+            ["rollout", "create", &out, "--public-key", &public, "--phase", "1000:0h", "--sample", "1"];
         let create = [&create[..], plan, &["--reason", "test", "--context", "context.json"]];
         let done = muster_json(self.dir, &create.concat());
         done["rollout"].as_str().unwrap().to_owned()
     }
 
     pub(crate) fn status(&self, rollout: &str) -> Value {
-        muster_json(self.dir, &["update", "status", rollout, "--context", "context.json"])
+        muster_json(self.dir, &["rollout", "status", rollout, "--context", "context.json"])
     }
 }
 
@@ -103,7 +103,7 @@ impl RolloutCommands<'_> {
 async fn a_signed_update_survives_a_dropped_connection_and_a_bad_one_aborts_its_rollout() {
     let mut staged = tests::staged_on(1, &tests::programs(), 5).await;
     let dir = staged.dir.path().to_owned();
-    let keys = muster_json(&dir, &["keys", "update", "--dir", "updates"]);
+    let keys = muster_json(&dir, &["keys", "create", "--update-key", "--dir", "updates"]);
     let (home, running) = &mut staged.stage.agents[0];
     running.stop().await.unwrap();
     prepare_terminal(&home.config(), keys["public_key"].as_str().unwrap());
@@ -150,7 +150,7 @@ async fn a_signed_update_survives_a_dropped_connection_and_a_bad_one_aborts_its_
     let hook = fs::read_to_string(home.config().with_file_name("hook.log")).unwrap();
     assert!(!hook.contains("MUSTER_UPDATE_FIRMWARE=3"), "the hook never saw it");
 
-    let human = muster(&dir, &["update", "status", &rollout, "--context", "context.json"]);
+    let human = muster(&dir, &["rollout", "status", &rollout, "--context", "context.json"]);
     assert!(
         human.stdout.contains("failed     1 DIGEST") && human.stdout.contains("aborted"),
         "{}",
@@ -160,7 +160,7 @@ async fn a_signed_update_survives_a_dropped_connection_and_a_bad_one_aborts_its_
     // Rollback: the file of firmware 2, signed as a newer version.
     next[CUT_AFTER] ^= 1;
     desk.offer(4, &next, &server.url);
-    let again = "update create offer --public-key updates/update.pub --phase 1000:0h --sample 1 --reason test \
+    let again = "rollout create offer --public-key updates/update.pub --phase 1000:0h --sample 1 --reason test \
                  --context context.json";
     let warning = |line: &str| muster_json(&dir, &line.split(' ').collect::<Vec<_>>())["warning"].to_string();
     assert!(warning(again).contains("the same file as firmware 2"));
@@ -173,7 +173,7 @@ async fn a_signed_update_survives_a_dropped_connection_and_a_bad_one_aborts_its_
 async fn a_restricted_terminal_without_a_key_gets_the_update_of_its_lot() {
     let staged = tests::staged_on(1, &tests::programs(), 4).await;
     let dir = staged.dir.path().to_owned();
-    let keys = muster_json(&dir, &["keys", "update", "--dir", "updates"]);
+    let keys = muster_json(&dir, &["keys", "create", "--update-key", "--dir", "updates"]);
     let user = &staged.stage.users[GATE];
     let home = staged.stage.agents[0].0.copy_to(&dir.join("board"), user).unwrap();
     fs::write(dir.join("board/hardware/soc-serial"), "another board").unwrap();

@@ -118,7 +118,7 @@ impl Terminal {
 /// status.
 async fn until_all_nodes_know(dir: &Path) {
     let applied = || {
-        let status = muster_json(dir, &["cluster", "status", "--context", "context.json"]);
+        let status = muster_json(dir, &["status", "--context", "context.json"]);
         let nodes = status["nodes"].as_array().unwrap().clone();
         nodes.iter().map(|node| node["status"]["applied"].as_u64().unwrap_or(0)).collect::<Vec<_>>()
     };
@@ -130,7 +130,7 @@ async fn until_all_nodes_know(dir: &Path) {
 async fn a_rollout_ended_during_its_downloads_is_installed_nowhere_and_the_next_one_installs() {
     let mut staged = tests::staged_on(1, &tests::programs(), 5).await;
     let dir = staged.dir.path().to_owned();
-    let keys = muster_json(&dir, &["keys", "update", "--dir", "updates"]);
+    let keys = muster_json(&dir, &["keys", "create", "--update-key", "--dir", "updates"]);
     let mut terminals = Vec::new();
     for (home, running) in &mut staged.stage.agents {
         running.stop().await.unwrap();
@@ -149,7 +149,7 @@ async fn a_rollout_ended_during_its_downloads_is_installed_nowhere_and_the_next_
     let server = GatedServer::serve(artifact.clone(), None);
     let rollout = desk.offer(2, &artifact, &server.url);
     until("all to be in the middle", || (server.waiting() >= count).then_some(())).await;
-    let abort = ["update", "abort", &rollout, "--reason", "it ends terminals", "--context", "context.json"];
+    let abort = ["rollout", "abort", &rollout, "--reason", "it ends terminals", "--context", "context.json"];
     assert_eq!(muster_json(&dir, &abort)["update"]["standing"]["ended"], "aborted");
     until_all_nodes_know(&dir).await;
     server.open();
@@ -202,7 +202,7 @@ async fn a_terminal_waits_for_a_silent_cluster_before_it_installs_even_after_a_r
     const SILENCE: Duration = Duration::from_secs(3);
     let mut staged = tests::staged_on(1, &tests::programs(), 5).await;
     let dir = staged.dir.path().to_owned();
-    let keys = muster_json(&dir, &["keys", "update", "--dir", "updates"]);
+    let keys = muster_json(&dir, &["keys", "create", "--update-key", "--dir", "updates"]);
     let desk = RolloutCommands { dir: &dir, lot: staged.stage.burned.lot.to_string() };
     let (home, running) = &mut staged.stage.agents[0];
     running.stop().await.unwrap();
@@ -216,7 +216,7 @@ async fn a_terminal_waits_for_a_silent_cluster_before_it_installs_even_after_a_r
     let server = GatedServer::serve(artifact.clone(), None);
     let rollout = desk.offer(2, &artifact, &server.url);
     until("the download to begin", || (server.waiting() > 0).then_some(())).await;
-    muster_json(&dir, &["update", "abort", &rollout, "--reason", "test", "--context", "context.json"]);
+    muster_json(&dir, &["rollout", "abort", &rollout, "--reason", "test", "--context", "context.json"]);
     // Its connection stays open, so NATS does not report that no node is listening.
     let node = staged.stage.cluster.nodes.process(1).unwrap();
     node.freeze();

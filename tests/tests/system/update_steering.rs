@@ -32,7 +32,7 @@ fn prepare(home: &AgentHome, public_key: &str) -> PathBuf {
 }
 
 fn devices(dir: &Path, rollout: &str) -> Value {
-    muster_json(dir, &["update", "devices", rollout, "--context", "context.json"])
+    muster_json(dir, &["rollout", "status", "--devices", rollout, "--context", "context.json"])
 }
 
 fn of<'a>(found: &'a Value, device: &str) -> &'a Value {
@@ -45,7 +45,7 @@ async fn a_rollout_starts_with_a_group_shows_failure_reasons_and_continues_witho
     let mut staged = tests::staged_on(1, &tests::programs(), 3).await;
     let dir = staged.dir.path().to_owned();
     let context = ["--context", "context.json"];
-    let keys = muster_json(&dir, &["keys", "update", "--dir", "updates"]);
+    let keys = muster_json(&dir, &["keys", "create", "--update-key", "--dir", "updates"]);
     let mut folders = Vec::new();
     for (home, running) in &mut staged.stage.agents {
         running.stop().await.unwrap();
@@ -57,7 +57,7 @@ async fn a_rollout_starts_with_a_group_shows_failure_reasons_and_continues_witho
     let [full, busy, last] = &ids[..] else { panic!("{ids:?}") };
     fs::write(folders[0].join("full"), "").unwrap();
     fs::write(folders[1].join("sale"), "").unwrap();
-    let group = ["update", "group", "lab", "--add", full, "--add", busy];
+    let group = ["rollout", "group", "lab", "--add", full, "--add", busy];
     muster_json(&dir, &[&group[..], &context].concat());
 
     let artifact = vec![7; 10_000];
@@ -70,7 +70,7 @@ async fn a_rollout_starts_with_a_group_shows_failure_reasons_and_continues_witho
     // The artifact is not on its server yet. The operator sees that, and nothing fails.
     let reason = "cannot download from 127.0.0.1: the server answered 404";
     until("the reason in the status", || {
-        let status = muster(&dir, &[&["update", "status", &rollout][..], &context].concat());
+        let status = muster(&dir, &[&["rollout", "status", &rollout][..], &context].concat());
         status.stdout.contains(&format!("2 {reason}")).then_some(())
     })
     .await;
@@ -94,7 +94,7 @@ async fn a_rollout_starts_with_a_group_shows_failure_reasons_and_continues_witho
     // One of two terminals failed, so the rollout cannot continue by itself, and its status says what to do.
     let advice = format!("muster rollout retry {rollout}");
     until("the advice to retry", || {
-        let status = muster(&dir, &[&["update", "status", &rollout][..], &context].concat());
+        let status = muster(&dir, &[&["rollout", "status", &rollout][..], &context].concat());
         status.stdout.contains(&advice).then_some(())
     })
     .await;
@@ -102,7 +102,7 @@ async fn a_rollout_starts_with_a_group_shows_failure_reasons_and_continues_witho
     fs::remove_file(folders[0].join("full")).unwrap();
     fs::remove_file(folders[1].join("sale")).unwrap();
     let because = ["--reason", "the log partition is smaller now"];
-    muster_json(&dir, &[&["update", "retry", &rollout][..], &because, &context].concat());
+    muster_json(&dir, &[&["rollout", "retry", &rollout][..], &because, &context].concat());
     for index in [0, 1] {
         until("a hook that works", || {
             fs::read_to_string(folders[index].join("agent.toml"))
@@ -114,7 +114,7 @@ async fn a_rollout_starts_with_a_group_shows_failure_reasons_and_continues_witho
     }
     assert_eq!(of(&devices(&dir, &rollout), last)["state"], "waiting");
 
-    muster_json(&dir, &[&["update", "push", &rollout][..], &because, &context].concat());
+    muster_json(&dir, &[&["rollout", "push", &rollout][..], &because, &context].concat());
     until("the last one", || {
         fs::read_to_string(folders[2].join("agent.toml")).unwrap().contains("firmware = 2").then_some(())
     })

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-/// A server that uses the NATS auth callout for every login, as `muster source auth-callout` configures it.
+/// A server that uses the NATS auth callout for every login, as `muster source set --auth-callout` configures it.
 async fn server_with_gate() -> StrictServer {
     let issuer = public_text(NkeyKind::Account, &[7; 32]);
     let config = format!(

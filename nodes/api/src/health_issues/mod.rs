@@ -1,4 +1,4 @@
-//! Defines all health issues ([`HealthIssue`]) in one catalog. Status, `top`, the console, health checks, logs, metrics and
+//! Defines all health issues ([`HealthIssue`]) in one catalog. Status, the console, health checks, logs, metrics and
 //! alert rules all use it.
 //!
 //! ```text

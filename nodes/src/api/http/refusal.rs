@@ -139,8 +139,7 @@ impl Refused {
                  creator, so an approver needs single sign-on or a token from `muster node token`"
             }
             Decline::ContradictsWaiting => {
-                "reject the pending change (`muster bulk-change list --waiting`, `muster bulk-change \
-                 reject`), then retry this one"
+                "reject the pending change (`muster approval list`, `muster approval reject`), then retry this one"
             }
             Decline::TooManyWaiting => {
                 "approve or reject the pending changes (`muster bulk-change list --waiting`), or send fewer"

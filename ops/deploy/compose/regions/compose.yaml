@@ -119,7 +119,7 @@ services:
     environment: { MUSTER_CONTEXT: /state/cluster/context.json }
     healthcheck: { disable: true }
     entrypoint: ["/usr/bin/muster"]
-    command: ["cluster", "status"]
+    command: ["status"]
 
 networks:
   eu: {}

@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const SILENT_FOR: Duration = Duration::from_secs(5);
-/// Only `cluster init` creates this node. The nodes of `cluster replace` must be restored instead.
+/// Only `cluster init` creates this node. The nodes of `backup replace` must be restored instead.
 const FIRST_NODE: NodeId = 1;
 
 pub struct Bootstrapped {

@@ -1,8 +1,9 @@
 //! `muster approval`: one queue for the steps of cases, the steps that the circuit breaker holds, and bulk changes.
 
-use super::bulk_change::{self, BulkChangeCommand, DecisionArguments};
-use super::operation::held::{self, AnswerHeldArguments, Decision, FilterArguments};
-use super::operation::{AnswerArguments, answer_ask};
+mod held;
+
+use super::bulk_change;
+use crate::cli::shared::case_text;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
@@ -12,7 +13,7 @@ use ops_present::output::{Column, or_dash, table};
 use events::case_number::CaseNumber;
 use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
-use nodes_api::{BulkChangeQuery, CaseQuery, endpoints};
+use nodes_api::{BulkChangeQuery, CaseDetail, CaseQuery, StepDecision, endpoints};
 use projector::view::BulkChangeStatus;
 use serde::Serialize;
 
@@ -47,7 +48,7 @@ pub(crate) struct Selection {
     #[command(flatten)]
     signature: Signature,
     #[command(flatten, next_help_heading = "Held steps")]
-    filter: FilterArguments,
+    filter: held::FilterArguments,
     /// Select all held steps
     #[arg(long, conflicts_with_all = ["policy", "kind", "scenario"])]
     all_held: bool,
@@ -93,30 +94,32 @@ const COLUMNS: &[Column<Approval>] = &[
 ];
 
 pub(crate) async fn run(global: &Global, command: ApprovalCommand) -> Result<()> {
-    let (approves, Selection { id, consent, signature, filter, all_held }) = match command {
+    let (approves, selection) = match command {
         ApprovalCommand::List => return list(global).await,
         ApprovalCommand::Approve(selection) => (true, selection),
         ApprovalCommand::Reject(selection) => (false, selection),
     };
-    let flags = match id {
-        Some(Id::BulkChange(change)) => {
-            let decision = DecisionArguments { change, signature };
-            let command = match approves {
-                true => BulkChangeCommand::Approve { decision, consent },
-                false => BulkChangeCommand::Reject(decision),
-            };
-            return bulk_change::run(global, command).await;
-        }
-        Some(Id::Case(case)) => {
-            let endpoint = if approves { endpoints::APPROVE_STEP } else { endpoints::REJECT_STEP };
-            return answer_ask(global, endpoint, AnswerArguments { case, signature }).await;
-        }
-        Some(Id::HeldStep(flag)) => vec![flag],
-        None => Vec::new(),
-    };
-    let decision = if approves { Decision::Release } else { Decision::Drop };
-    held::answer(global, decision, &AnswerHeldArguments { flags, filter, all: all_held, consent, signature })
-        .await
+    match selection.id {
+        Some(Id::BulkChange(change)) => bulk_change::decide(global, approves, change, selection.signature).await,
+        Some(Id::Case(case)) => decide_case(global, approves, case, selection.signature).await,
+        Some(Id::HeldStep(flag)) => held::decide(global, approves, Some(flag), &selection).await,
+        None => held::decide(global, approves, None, &selection).await,
+    }
+}
+
+async fn decide_case(global: &Global, approves: bool, case: CaseNumber, signature: Signature) -> Result<()> {
+    let endpoint = if approves { endpoints::APPROVE_STEP } else { endpoints::REJECT_STEP };
+    let Signature { by, reason } = signature;
+    let api = global.api()?;
+    let done = api.post(endpoint.at(case), &StepDecision { by, reason }).await?;
+    let CaseDetail { case: now, .. } = api.get(endpoints::SHOW_CASE.at(case)).await?;
+    global.print(&done, |done| {
+        let when = match done.duplicate {
+            true => "your decision was already recorded".to_owned(),
+            false => format!("at log index {}", done.index),
+        };
+        format!("{when}: {}", case_text::human_ask(&now))
+    })
 }
 
 async fn list(global: &Global) -> Result<()> {

@@ -1,9 +1,9 @@
 //! `muster backup`: backups, restores, and the fence of a cluster that a restore has replaced.
 
-mod create;
+pub(super) mod create;
 mod fence;
 mod replace;
-mod restore;
+pub(super) mod restore;
 mod restore_losses;
 mod restore_preview;
 mod restore_theft;

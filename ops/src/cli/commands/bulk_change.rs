@@ -3,11 +3,11 @@
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use ops_present::listing::Listing;
 use ops_present::output::{Column, joined, name_of};
 use events::ids::LogIndex;
-use nodes_api::{BulkChangeDecision, BulkChangeQuery, endpoints};
+use nodes_api::{BulkChangeDecision, BulkChangeDone, BulkChangeQuery, endpoints};
 use nodes_client::confirmation::warnings;
 use nodes_client::exit::{REFUSED, answered};
 use nodes_client::stderr::say;
@@ -26,63 +26,53 @@ pub(crate) enum BulkChangeCommand {
         /// Number of the change
         change: LogIndex,
     },
-    /// Approve and apply a change that another user requested
-    #[command(alias = "confirm")]
-    Approve {
-        #[command(flatten)]
-        decision: DecisionArguments,
-        #[command(flatten)]
-        consent: Consent,
-    },
-    /// Reject a pending change without applying it
-    Reject(DecisionArguments),
     /// Undo a change, except where a later change has replaced its effect
     Undo {
+        /// Number of the change
+        change: LogIndex,
         #[command(flatten)]
-        decision: DecisionArguments,
+        signature: Signature,
         #[command(flatten)]
         consent: Consent,
     },
-}
-
-#[derive(Args)]
-pub(crate) struct DecisionArguments {
-    /// Number of the change
-    pub(super) change: LogIndex,
-    #[command(flatten)]
-    pub(super) signature: Signature,
 }
 
 pub(crate) async fn run(global: &Global, command: BulkChangeCommand) -> Result<()> {
     let api = global.api()?;
-    let (endpoint, DecisionArguments { change, signature: Signature { reason, by } }) = match command {
+    match command {
         BulkChangeCommand::List { waiting } => {
             let query = BulkChangeQuery {
                 standing: waiting.then_some(BulkChangeStatus::Waiting),
                 ..Default::default()
             };
             let listing = Listing::new(global.format(), COLUMNS);
-            return listing
-                .print(&api, endpoints::LIST_LARGE_CHANGES.with(&query), usize::MAX, "bulk change")
-                .await;
+            listing.print(&api, endpoints::LIST_LARGE_CHANGES.with(&query), usize::MAX, "bulk change").await
         }
         BulkChangeCommand::Show { change } => {
-            return global.print(&api.get(endpoints::SHOW_LARGE_CHANGE.at(change)).await?, in_lines);
+            global.print(&api.get(endpoints::SHOW_LARGE_CHANGE.at(change)).await?, in_lines)
         }
-        BulkChangeCommand::Approve { decision, .. } => {
-            if !global.json {
-                let change = api.get(endpoints::SHOW_LARGE_CHANGE.at(decision.change)).await?;
-                if change.standing == BulkChangeStatus::Waiting {
-                    in_lines(&BulkChangeView { waits_until: None, ..change }).lines().for_each(say);
-                }
-            }
-            (endpoints::CONFIRM_LARGE_CHANGE, decision)
+        BulkChangeCommand::Undo { change, signature: Signature { reason, by }, .. } => {
+            let decision = BulkChangeDecision { by: Some(by), reason };
+            report(global, api.post(endpoints::UNDO_LARGE_CHANGE.at(change), &decision).await?)
         }
-        BulkChangeCommand::Reject(decision) => (endpoints::REJECT_LARGE_CHANGE, decision),
-        BulkChangeCommand::Undo { decision, .. } => (endpoints::UNDO_LARGE_CHANGE, decision),
-    };
-    let decision = BulkChangeDecision { by: Some(by), reason };
-    let done = api.post(endpoint.at(change), &decision).await?;
+    }
+}
+
+/// Approves or rejects a change that another user requested.
+pub(super) async fn decide(global: &Global, approves: bool, change: LogIndex, signature: Signature) -> Result<()> {
+    let api = global.api()?;
+    if approves && !global.json {
+        let change = api.get(endpoints::SHOW_LARGE_CHANGE.at(change)).await?;
+        if change.standing == BulkChangeStatus::Waiting {
+            in_lines(&BulkChangeView { waits_until: None, ..change }).lines().for_each(say);
+        }
+    }
+    let endpoint = if approves { endpoints::CONFIRM_LARGE_CHANGE } else { endpoints::REJECT_LARGE_CHANGE };
+    let decision = BulkChangeDecision { by: Some(signature.by), reason: signature.reason };
+    report(global, api.post(endpoint.at(change), &decision).await?)
+}
+
+fn report(global: &Global, done: BulkChangeDone) -> Result<()> {
     global.print(&done, |done| {
         let left_alone = done.left_alone.iter().map(|what| format!("\nleft unchanged: {what}"));
         in_lines(&done.large_change) + &left_alone.collect::<String>()

@@ -61,7 +61,7 @@ pub(crate) struct ListArguments {
     #[arg(long)]
     all: bool,
     /// Only cases with a step that awaits approval
-    #[arg(long = "needs-approval", alias = "asks")]
+    #[arg(long = "needs-approval")]
     asks: bool,
     #[command(flatten)]
     filter: FilterArguments,

@@ -13,6 +13,8 @@ mod replace_ca;
 mod server;
 mod transfer;
 
+use super::backup::{self, BackupCommand};
+use super::status;
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
@@ -51,6 +53,9 @@ pub(crate) enum ClusterCommand {
     MoveNats(move_nats::MoveNatsArguments),
     TransferLeader(transfer::TransferArguments),
     SetHeartbeat(heartbeat_interval::SetHeartbeatArguments),
+    Status(status::StatusArguments),
+    Backup(backup::create::BackupArguments),
+    Restore(backup::restore::RestoreArguments),
 }
 
 /// Create a new cluster: its keys and files or, with --server, a complete installation on one host
@@ -124,10 +129,10 @@ pub(crate) struct InitArguments {
     nats_ca: Option<PathBuf>,
     /// Use NATS auth callout (`muster source set --auth-callout`): the NATS servers ask the nodes who may connect, so
     /// neither terminals nor nodes need a configured NATS user
-    #[arg(long = "auth-callout", alias = "gate")]
+    #[arg(long = "auth-callout")]
     gate: bool,
     /// Heartbeat interval of the devices, such as 60s; a plain number means milliseconds
-    #[arg(long = "heartbeat", alias = "heartbeat-ms", value_name = "DURATION", default_value_t = 60_000, value_parser = ops_present::times::millis::<u32>)]
+    #[arg(long = "heartbeat", value_name = "DURATION", default_value_t = 60_000, value_parser = ops_present::times::millis::<u32>)]
     heartbeat_ms: u32,
     /// Directory on each node's host, preferably on a separate disk, to which the node archives its log. The
     /// node removes archived history from its own disk before the disk fills up. Without an archive, a node
@@ -160,6 +165,9 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
         ClusterCommand::MoveNats(arguments) => move_nats::run(global, arguments),
         ClusterCommand::SetHeartbeat(arguments) => heartbeat_interval::run(global, arguments).await,
         ClusterCommand::TransferLeader(arguments) => transfer::run(global, &arguments).await,
+        ClusterCommand::Status(arguments) => status::run(global, arguments).await,
+        ClusterCommand::Backup(arguments) => backup::run(global, BackupCommand::Create(arguments)).await,
+        ClusterCommand::Restore(arguments) => backup::run(global, BackupCommand::Restore(arguments)).await,
     }
 }
 

@@ -51,7 +51,7 @@ pub(crate) enum CodeCommand {
         #[arg(long, conflicts_with_all = ["reference", "batch", "reseller"])]
         resellers: bool,
         /// Exact order reference
-        #[arg(long = "order", alias = "reference", value_name = "TEXT")]
+        #[arg(long = "order", value_name = "TEXT")]
         reference: Option<String>,
         /// Batch ID (cba_…)
         #[arg(long, value_name = "BATCH", conflicts_with = "reference")]
@@ -72,29 +72,19 @@ pub(crate) enum CodeCommand {
     /// Void a code, or the codes of a list, order or batch, so that they cannot be redeemed
     Void {
         /// An unused code
-        #[arg(conflicts_with_all = ["list", "sale", "id", "batch"], requires = "reason")]
+        #[arg(conflicts_with_all = ["list", "order", "id", "batch"], requires = "reason")]
         code: Option<String>,
         /// CSV file (mode 0600) with the columns code,reason
-        #[arg(long, value_name = "FILE", required_unless_present_any = ["code", "order", "reference", "id", "batch"])]
+        #[arg(long, value_name = "FILE", required_unless_present_any = ["code", "order", "id", "batch"])]
         list: Option<PathBuf>,
         /// Exact order reference. The order's licenses end too, unless they have other payments
-        #[arg(long, value_name = "TEXT", group = "sale", conflicts_with = "list", requires = "reason")]
+        #[arg(long, value_name = "TEXT", conflicts_with = "list", requires = "reason")]
         order: Option<String>,
-        /// Like --order, but also ends the licenses that have other payments
-        #[arg(
-            long,
-            value_name = "TEXT",
-            group = "sale",
-            conflicts_with = "list",
-            requires = "reason",
-            hide = true
-        )]
-        reference: Option<String>,
         /// ID of an unused code (lic_…), as shown by `muster code list`; can be repeated
-        #[arg(long, value_name = "ID", conflicts_with_all = ["list", "sale"], requires = "reason")]
+        #[arg(long, value_name = "ID", conflicts_with_all = ["list", "order"], requires = "reason")]
         id: Vec<LicenseId>,
         /// All unused codes of this batch (cba_…)
-        #[arg(long, value_name = "BATCH", conflicts_with_all = ["list", "sale", "id"], requires = "reason")]
+        #[arg(long, value_name = "BATCH", conflicts_with_all = ["list", "order", "id"], requires = "reason")]
         batch: Option<CodeBatchId>,
         /// With --batch: only the codes with these serial numbers, such as 21-40 or 7,9-12
         #[arg(long, value_name = "RANGES", requires = "batch")]
@@ -140,13 +130,13 @@ pub(crate) struct IssueArguments {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     entitlement: Option<Vec<String>>,
     /// License term from activation, such as 30d; a plain number means days, and 0 no end [default: 365d]
-    #[arg(long = "for", alias = "term-days", value_name = "DURATION", value_parser = durations::span(Unit::Days))]
+    #[arg(long = "for", value_name = "DURATION", value_parser = durations::span(Unit::Days))]
     term_days: Option<u64>,
     /// Lifetime of a license token; a plain number means hours [default: that in the catalog, or 72h]
-    #[arg(long = "lease", alias = "lease-hours", value_name = "DURATION", value_parser = durations::span(Unit::Hours))]
+    #[arg(long = "lease", value_name = "DURATION", value_parser = durations::span(Unit::Hours))]
     lease_hours: Option<u64>,
     /// Accept a term of 25 years or more
-    #[arg(long = "allow-distant-date", alias = "far-off")]
+    #[arg(long = "allow-distant-date")]
     far_off: bool,
     /// Issue top-up codes, which extend the existing license of the terminal on which they are entered
     #[arg(long, conflicts_with = "resume")]
@@ -158,7 +148,7 @@ pub(crate) struct IssueArguments {
     #[arg(long, value_name = "NAME")]
     reseller: Option<String>,
     /// Order reference; can be changed or erased later. It is also saved in FILE.reference, for --resume
-    #[arg(long = "order", alias = "reference", value_name = "TEXT")]
+    #[arg(long = "order", value_name = "TEXT")]
     reference: Option<String>,
     /// Start the file with a byte-order mark, so that spreadsheets display characters such as ü correctly
     #[arg(long, conflicts_with = "resume")]
@@ -231,14 +221,6 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
         CodeCommand::Void { code: Some(code), reason: Some(reason), consent, .. } => {
             let code = code.parse().map_err(|error| usage(format!("invalid activation code: {error}")))?;
             void(global, &[VoidOrder { line: 1, code, reason }], None, consent).await
-        }
-        CodeCommand::Void { reference: Some(reference), reason: Some(reason), consent, .. } => {
-            sale::void(
-                global,
-                VoidSale { reference, use_ledger: false, reseller: None, by: None, reason },
-                consent,
-            )
-            .await
         }
         CodeCommand::Void { order: Some(reference), reseller, reason: Some(reason), consent, .. } => {
             sale::void(global, VoidSale { reference, use_ledger: true, reseller, by: None, reason }, consent)

@@ -42,7 +42,7 @@ pub(crate) struct DevArguments {
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: u64,
     /// With --once: the minimum time for which terminals send heartbeats, in seconds
-    #[arg(long = "for", alias = "seconds", value_name = "DURATION", default_value_t = 30, value_parser = ops_present::times::seconds::<u64>)]
+    #[arg(long = "for", value_name = "DURATION", default_value_t = 30, value_parser = ops_present::times::seconds::<u64>)]
     seconds: u64,
     /// Random seed that selects which terminals are attacked, and when
     #[arg(long, value_name = "N", default_value_t = 1)]

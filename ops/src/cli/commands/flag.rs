@@ -78,7 +78,7 @@ struct FilterArguments {
     #[arg(long, value_name = "NAME")]
     source: Option<SourceId>,
     /// Only flags of this rule, such as clone or long-grants
-    #[arg(long = "rule", alias = "scenario", value_name = "NAME")]
+    #[arg(long = "rule", value_name = "NAME")]
     scenario: Option<String>,
 }
 

@@ -105,7 +105,7 @@ pub(crate) struct ListArguments {
     reference: Option<String>,
     /// Only licenses that end within this duration, such as 30d; a plain number means days. This includes those that have
     /// ended, unless you add `--state active`
-    #[arg(long, alias = "expiring", value_name = "TIME", value_parser = durations::span(Unit::Days))]
+    #[arg(long, value_name = "TIME", value_parser = durations::span(Unit::Days))]
     ends_within: Option<u64>,
     /// Only canceled licenses, whether or not they have ended
     #[arg(long)]

@@ -146,7 +146,7 @@ fn human_list(list: &LotPage) -> String {
     format!("{lots}\n{}", human_stations(&list.stations))
 }
 
-pub(crate) fn human_stations(stations: &[StationView]) -> String {
+fn human_stations(stations: &[StationView]) -> String {
     let mut table = Table::with_head(&["station", "lot", "burned", "quota", "until", "revoked"]);
     for station in stations {
         table.row([

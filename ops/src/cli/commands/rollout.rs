@@ -115,7 +115,7 @@ pub(crate) struct SignArguments {
     #[arg(long = "url", value_name = "URL", required = true)]
     urls: Vec<String>,
     /// How long the offer is valid, at most 3650d. This limits how long an attacker can replay an old offer
-    #[arg(long = "for", alias = "days", value_name = "DURATION", default_value = "90d", value_parser = valid_for)]
+    #[arg(long = "for", value_name = "DURATION", default_value = "90d", value_parser = valid_for)]
     days: u64,
     /// Where to write the signed offer
     #[arg(long, value_name = "FILE")]

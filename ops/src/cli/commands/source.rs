@@ -1,11 +1,8 @@
 //! `muster source`: manages NATS users (sources) and their permissions.
 
-mod auth_callout;
 mod bans;
-mod keepalive;
 mod rotate;
 mod set;
-mod websocket;
 
 use crate::cli::shared::options::Global;
 use anyhow::{Context as _, Result, bail};
@@ -23,12 +20,6 @@ use std::path::{Path, PathBuf};
 pub(crate) enum SourceCommand {
     Set(set::SetArguments),
     Init(InitArguments),
-    Certify(CertifyArguments),
-    #[command(alias = "gate")]
-    AuthCallout(auth_callout::AuthCalloutArguments),
-    Websocket(websocket::WebsocketArguments),
-    Limit(LimitArguments),
-    Keepalive(keepalive::KeepaliveArguments),
     Rotate(rotate::RotateArguments),
     Add(AddArguments),
     /// Remove a source
@@ -83,32 +74,6 @@ struct Tls {
     /// Private key of the certificate (PEM)
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
-}
-
-/// Set or replace the TLS certificate of the NATS server
-///
-/// With a certificate, the server accepts only TLS connections. The first certificate requires a server restart, and a
-/// replacement requires a reload. Before you set the first certificate, configure its CA on the nodes (`nats.ca_file`)
-/// and the agents (`[nats] ca_file`).
-#[derive(Args)]
-pub(crate) struct CertifyArguments {
-    #[command(flatten)]
-    place: FolderArgument,
-    #[command(flatten)]
-    tls: Tls,
-}
-
-/// Set the login rate limit of each NATS server in the region
-///
-/// A server rejects excess connections before the handshake, and the clients retry. A new limit requires a server
-/// restart.
-#[derive(Args)]
-pub(crate) struct LimitArguments {
-    #[command(flatten)]
-    place: FolderArgument,
-    /// Logins per second. Allow 125 per server core; a new configuration has 250
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(10..=100_000))]
-    logins_per_second: u32,
 }
 
 /// Add a source (a NATS user)
@@ -170,15 +135,10 @@ pub(crate) async fn run(global: &Global, command: SourceCommand) -> Result<()> {
     match command {
         SourceCommand::Set(arguments) => set::run(global, arguments),
         SourceCommand::Init(arguments) => init(global, arguments),
-        SourceCommand::Certify(arguments) => certify(global, &arguments),
-        SourceCommand::Limit(arguments) => limit(global, &arguments),
-        SourceCommand::Keepalive(arguments) => keepalive::set(global, &arguments),
         SourceCommand::Rotate(arguments) => rotate::run(global, arguments),
         SourceCommand::Add(arguments) => add(global, arguments),
         SourceCommand::Remove { source, place } => remove(global, &source, &place.dir),
         SourceCommand::List(place) => list(global, &place.dir),
-        SourceCommand::AuthCallout(arguments) => auth_callout::open(global, arguments),
-        SourceCommand::Websocket(arguments) => websocket::set(global, arguments),
         SourceCommand::Ban(arguments) => bans::ban(global, arguments).await,
         SourceCommand::Unban(arguments) => bans::unban(global, arguments).await,
         SourceCommand::Bans => bans::list(global).await,
@@ -264,34 +224,6 @@ fn check_plain(file: &Path) -> Result<()> {
          beginning of a line",
         file.display()
     )
-}
-
-fn certify(global: &Global, arguments: &CertifyArguments) -> Result<()> {
-    let tls = server_tls(&arguments.tls)?;
-    let tls = tls.ok_or_else(|| usage("specify the certificate with --tls-cert and --tls-key"))?;
-    let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
-    let is_first = !registry.is_encrypted();
-    registry.certify(tls)?;
-    let output = serde_json::json!({ "config": registry.config_file(), "encrypted": true });
-    global.print(&output, |_| match is_first {
-        // A reload cannot enable the login rate limit.
-        true => "Restart the server: from then on it accepts only encrypted connections".to_owned(),
-        false => "Reload the servers, one at a time".to_owned(),
-    })
-}
-
-fn limit(global: &Global, arguments: &LimitArguments) -> Result<()> {
-    let (_lock, mut registry) = Registry::load_to_change(&arguments.place.dir)?;
-    let limit = arguments.logins_per_second;
-    registry.limit(limit)?;
-    let output = serde_json::json!({ "config": registry.config_file(), "logins_per_second": limit });
-    global.print(&output, |_| {
-        format!(
-            "Restart the servers, one at a time: they reject a reload until they are restarted.\n\
-             Install and reload the new `logins.nft` on their hosts (\"Login floods\" in docs/operate/nats.md).\n\
-             On the region's nodes, set `logins_per_second` in `[limits]` to {limit} times the number of its servers"
-        )
-    })
 }
 
 fn add(global: &Global, arguments: AddArguments) -> Result<()> {

@@ -92,8 +92,6 @@ pub(crate) enum StationCommand {
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
-    /// List the registered stations, with their unit counts and end dates
-    List,
     /// Register a certified station with the cluster before its first manifest is imported
     Register {
         /// Station certificate: `sta_….certificate` in the lot directory at the factory
@@ -136,7 +134,7 @@ pub(crate) struct CertifyArguments {
     #[arg(long, visible_alias = "for", value_name = "TIME")]
     until: String,
     /// Do not warn about an end date that is 25 or more years away
-    #[arg(long = "allow-distant-date", alias = "far-off")]
+    #[arg(long = "allow-distant-date")]
     far_off: bool,
     /// Also register the station with the cluster
     #[arg(long)]
@@ -166,10 +164,6 @@ pub(crate) async fn run(global: &Global, command: StationCommand) -> Result<()> 
         StationCommand::Records(arguments) => records::run(global, &arguments),
         StationCommand::Export { dir, out, manifest } => export(global, &dir, &out, manifest),
         StationCommand::GiveUp { dir } => give_up(global, &dir),
-        StationCommand::List => {
-            let stations = lots::all(&global.api()?).await?.stations;
-            global.print(&stations, |stations| super::lot::human_stations(stations))
-        }
         StationCommand::Register { certificate, factory_key } => {
             register_certificate(global, &certificate, factory_key).await
         }

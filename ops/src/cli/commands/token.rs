@@ -58,7 +58,7 @@ pub(crate) struct CreateArguments {
     #[arg(long, value_name = "ROLE", required_unless_present = "job")]
     role: Option<String>,
     /// Role for a user: reader, support, billing, analyst, operator or admin; can be repeated
-    #[arg(long = "user-role", aliases = ["job", "jobs"], value_name = "ROLE", value_delimiter = ',', conflicts_with = "role")]
+    #[arg(long = "user-role", value_name = "ROLE", value_delimiter = ',', conflicts_with = "role")]
     job: Vec<String>,
     /// Limit a seller or shop token to this reseller's codes, orders and licenses
     #[arg(long, value_name = "NAME", requires = "role")]
@@ -67,7 +67,7 @@ pub(crate) struct CreateArguments {
     #[arg(long, visible_alias = "for", value_name = "TIME")]
     until: String,
     /// Do not warn if the expiration date is 25 or more years away
-    #[arg(long = "allow-distant-date", alias = "far-off")]
+    #[arg(long = "allow-distant-date")]
     far_off: bool,
     /// Directory for `token`, `ca.pem` and `context.json`. If it already has a token, that one is kept and
     /// gets the new expiry

@@ -96,7 +96,7 @@ async fn measure(plan: &AgePlan, heartbeats: u64, dir: &Path, say: &dyn Fn(&str)
     jobs.prepare("log index --data DATA");
     wait_until_idle(&mut node).await?;
     jobs.prepare("log checkpoint --out checkpoint");
-    let backup = "cluster backup --config cluster/nodes/1/node.toml --to backups";
+    let backup = "backup create --config cluster/nodes/1/node.toml --to backups";
     jobs.prepare(backup);
 
     jobs.ask(&node, "log prove, old entry", &format!("log prove {} --item 0", log.beats_from))?;
@@ -114,7 +114,7 @@ async fn measure(plan: &AgePlan, heartbeats: u64, dir: &Path, say: &dyn Fn(&str)
         ("replay diff", format!("replay diff {since} {until}")),
         (
             "replay what-if --since",
-            format!("replay what-if --scenarios shipped --from-state --since {since}"),
+            format!("replay what-if --rules shipped --from-state --since {since}"),
         ),
         ("log verify --since", "log verify --since checkpoint".to_owned()),
     ] {

@@ -22,7 +22,7 @@ pub struct Layout<'a> {
 impl Layout<'_> {
     pub fn write(&self) -> Result<()> {
         match self.released {
-            None => self.init(self.cluster, &["--gate"]),
+            None => self.init(self.cluster, &["--auth-callout"]),
             Some(released) => {
                 // Use the current `muster` to create the nats-servers' files, because connecting them manually is not
                 // part of this test.
@@ -56,7 +56,7 @@ impl Layout<'_> {
     fn init(&self, dir: &Path, more: &[&str]) -> Result<()> {
         let mut init = self.typed(self.muster);
         let heartbeat = self.heartbeat_ms.to_string();
-        init.args(["cluster", "init", "--heartbeat-ms", &heartbeat]).args(more).arg("--dir").arg(dir);
+        init.args(["cluster", "init", "--heartbeat", &heartbeat]).args(more).arg("--dir").arg(dir);
         for Region { name, address, .. } in self.regions() {
             init.args(["--host", &format!("{address}@{name}"), "--nats-host", &format!("{address}@{name}")]);
         }
@@ -69,7 +69,7 @@ impl Layout<'_> {
     fn init_released(&self, released: &Path, beside: &Path) -> Result<()> {
         let mut init = self.typed(released);
         let heartbeat = self.heartbeat_ms.to_string();
-        init.args(["cluster", "init", "--heartbeat-ms", &heartbeat, "--dir"]).arg(self.cluster);
+        init.args(["cluster", "init", "--heartbeat", &heartbeat, "--dir"]).arg(self.cluster);
         init.args(["--nats-user", "nodes", "--nats-password-file"]).arg(beside.join("nats.password"));
         init.arg("--nats-ca").arg(beside.join("nats-ca.pem"));
         for Region { name, address, .. } in self.regions() {

@@ -69,11 +69,11 @@ until curl -fs http://AUTHORIZER/health/ready && curl -fs http://SITE/public/; d
 /// Makes the cluster's rules those of an upgraded cluster.
 const REMOVE_SERVICE_RULES: &str = r#"
 muster policy show | sed '/^\[policy.service-/,/^$/d' >old-policies.toml
-muster policy adopt old-policies.toml --reason test --blind --yes
-muster scenario remove $(muster scenario show | sed -n 's/^\[scenario.\(service-[a-z-]*\)\]$/\1/p') --reason test --yes
+muster policy adopt old-policies.toml --reason test --skip-tests --yes
+muster rule remove $(muster rule show | sed -n 's/^\[scenario.\(service-[a-z-]*\)\]$/\1/p') --reason test --yes
 "#;
 const LIST_SERVICE_RULES: &str =
-    r"{ muster scenario show; muster policy show; } | grep '^\[[a-z]*\.service-' || true";
+    r"{ muster rule show; muster policy show; } | grep '^\[[a-z]*\.service-' || true";
 
 #[derive(Debug)]
 struct Response {
@@ -318,7 +318,7 @@ fn the_guide_protects_an_nginx_site_and_its_snippets_survive_common_settings() {
     site.shell.run(REMOVE_SERVICE_RULES);
     assert_eq!(site.shell.run(LIST_SERVICE_RULES), "");
     // Testing the rules on the simulated fleet takes over a minute in a debug build, and has its own tests.
-    site.shell.run(&add_rules.replace(" --reason ", " --blind --reason "));
+    site.shell.run(&add_rules.replace(" --reason ", " --skip-tests --reason "));
     assert_eq!(site.shell.run(LIST_SERVICE_RULES), shipped);
 
     site.outages_give_503(second_authorizer, &authorizer);

@@ -26,11 +26,11 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
     assert_eq!(ends.map(|end| status("set", &format!("--add-on kids {end}"))), [0, 2, 2, 0]);
     assert_eq!(change("set", "--remove-add-on kids")["entitlements"], json!(["tv"]));
     assert_eq!(days(change("hold", "pause --from 2d --for 5d")), 65);
-    business.json("code issue --count 1 --top-up --plan sports --for 10d --reference card --out card.csv");
-    let codes = business.json("code list --reference card").to_string();
+    business.json("code issue --count 1 --top-up --plan sports --for 10d --order card --out card.csv");
+    let codes = business.json("code list --order card").to_string();
     let code = codes.split('"').find(|text| text.starts_with("lic_")).unwrap();
     assert_eq!(status("pay", &format!("--code {code}")), 1, "the code is for another plan");
-    assert_eq!(business.json("code list --reference card").to_string(), codes);
+    assert_eq!(business.json("code list --order card").to_string(), codes);
     assert_eq!(days(change("pay", &format!("--code {code} --yes"))), 75);
     assert_eq!(change("set", "--plan sports")["plan"], "sports");
     assert_eq!(change("set", "--add-on films")["add_ons"], json!(["films"]));

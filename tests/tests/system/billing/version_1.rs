@@ -77,7 +77,7 @@ async fn codes_get_the_lease_of_the_catalog_and_a_misspelled_plan_is_questioned(
     assert!(issued.code == 0 && issued.stderr.contains("`sports`"), "{}", issued.stderr);
 
     assert_ne!(business.run("plan set sports --entitlement tv --grace 31d --reason new").code, 0);
-    business.json("plan set sports --entitlement tv --lease-hours 5 --reason new");
+    business.json("plan set sports --entitlement tv --lease 5h --reason new");
     business.staged.stage.cluster.kill(1).unwrap();
     assert_ne!(business.run("code issue --count 1 --plan sports --out offline.csv").code, 0);
     business.staged.stage.cluster.launch().await.unwrap();

@@ -213,8 +213,8 @@ fn login_rules_follow_the_server_unless_their_unit_is_masked() {
     let port =
         server.lines().find_map(|line| line.strip_prefix("listen: \"127.0.0.1:")?.strip_suffix('"')).unwrap();
     assert!(read(&format!("{nats}/logins.nft")).contains(&format!("dport {{ {port} }}")));
-    site.json("source limit --dir cluster/nats/home --logins-per-second 1000");
-    site.json("source websocket --dir cluster/nats/home");
+    site.json("source set --dir cluster/nats/home --logins-per-second 1000");
+    site.json("source set --dir cluster/nats/home --websocket 0.0.0.0:443");
     site.json(&format!("cluster extend --dir cluster --host {SECOND}"));
     // An earlier release did not write this file.
     fs::remove_file(site.path(format!("{nats}/logins.nft"))).unwrap();

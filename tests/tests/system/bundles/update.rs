@@ -47,9 +47,9 @@ fn only_the_services_that_need_it_are_reloaded_or_restarted() {
     for (command, actions) in [
         ("cluster certify --dir cluster --all", json!({"nats": "restart", "console": "restart"})),
         ("cluster certify --dir cluster --nats home --out cluster/nats/home", json!({"nats": "restart"})),
-        ("cluster replace-token --dir cluster", json!({})),
+        ("token replace --dir cluster", json!({})),
         ("cluster replace-ca members trust --dir cluster", json!({})),
-        ("keys stage --all --danger-unasked --keyring cluster/keyring.json", json!({})),
+        ("keys stage --all --force --keyring cluster/keyring.json", json!({})),
         (
             "cluster extend --dir cluster --host localhost",
             json!({"login_rules": "reload", "authorizer": "reload", "console": "restart"}),
@@ -124,12 +124,12 @@ fn an_older_bundle_needs_consent_and_never_undoes_a_rotation() {
         [&["--update"][..], &["--update", "--allow-older", "--replace", "all"]]
             .map(|flags| site.install("old", "a", flags).code)
     };
-    assert_eq!(go_back("cluster replace-token --dir cluster"), [4, 0]);
+    assert_eq!(go_back("token replace --dir cluster"), [4, 0]);
     for command in [
-        "keys stage --all --danger-unasked",
-        "keys promote --all --danger-unasked",
+        "keys stage --all --force",
+        "keys promote --all --force",
         "source rotate --dir cluster",
-        "keys retire --purpose ticket --key 1 --danger-unasked",
+        "keys retire --purpose ticket --key 1 --force",
     ] {
         assert_eq!(go_back(command), [4, 4], "{command}");
         assert_eq!(site.read(KEYRING), site.read("cluster/keyring.json"));
@@ -139,7 +139,7 @@ fn an_older_bundle_needs_consent_and_never_undoes_a_rotation() {
     let descriptor = json!({"file": "sealed", "decrypt": ["/bin/cat"], "encrypt": ["/bin/cat"]}).to_string();
     nodes_client::files::write_secret(&site.path("cluster/keyring.json"), descriptor.as_bytes()).unwrap();
     site.update(&[]);
-    assert_eq!(go_back("keys stage --all --danger-unasked"), [4, 4]);
+    assert_eq!(go_back("keys stage --all --force"), [4, 4]);
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_moved_keyring_returns_only_with_the_configuration_that_names_it() {
 fn an_outdated_directory_needs_consent_even_with_a_higher_serial_number() {
     let site = Site::installed();
     ops_present::dirs::copy_dir(&site.path("cluster"), &site.path("outdated"), |_| false).unwrap();
-    site.json("cluster replace-token --dir cluster");
+    site.json("token replace --dir cluster");
     site.update(&[]);
     for serial in 2..5 {
         site.append("outdated/nodes/1/node.toml", "# edited\n");

@@ -25,7 +25,7 @@ async fn the_members_ca_is_replaced_while_the_cluster_commits_and_old_certificat
         );
     }
     for name in ["kim", "old"] {
-        site.run(&format!("cluster enrol --dir . --name {name} --role admin --until 90d --out {name}"));
+        site.run(&format!("token certificate --dir . --name {name} --role admin --until 90d --out {name}"));
     }
     let expiry = |site: &Site| {
         Validity::of(&nodes::tls::certificates(&site.path("kim/operator.pem")).unwrap()[0]).unwrap().end

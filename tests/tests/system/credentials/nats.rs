@@ -49,7 +49,7 @@ async fn the_ticket_key_rotates_one_server_at_a_time_and_its_retirement_closes_o
     until_old_key_has_users(&site, 0).await;
 
     assert!(is_undisturbed(&outdated));
-    site.run("keys retire --purpose ticket --key 1 --danger-unasked --context context.json");
+    site.run("keys retire --purpose ticket --key 1 --force --context context.json");
     until_true("the old login is closed", async || !is_undisturbed(&outdated)).await;
     until_true("the old password fails", async || {
         site.try_login("127.0.0.1", 0, "gateway", &old).await.is_none()

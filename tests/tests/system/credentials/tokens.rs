@@ -1,4 +1,4 @@
-//! `cluster replace-token`.
+//! `token replace`.
 
 use super::site::Site;
 use std::time::Duration;
@@ -15,9 +15,9 @@ async fn a_replaced_token_loses_access_and_its_streams_without_a_restart() {
         || http.get(format!("{}/v1/events", context["apis"][0].as_str().unwrap())).bearer_auth(&old).send();
     let stream = watch().await.unwrap().error_for_status().unwrap();
 
-    assert_eq!(site.exit_code("cluster replace-token --dir . --name typo --out operator.token"), 2);
+    assert_eq!(site.exit_code("token replace --dir . --name typo --out operator.token"), 2);
     assert_eq!(site.read("operator.token"), old);
-    site.run("cluster replace-token --dir .");
+    site.run("token replace --dir .");
     tokio::time::timeout(Duration::from_secs(20), stream.bytes()).await.unwrap().unwrap();
     site.statuses().await.unwrap();
 

@@ -41,11 +41,11 @@ async fn terminals_activate_and_send_heartbeats_over_wss_with_auth_callout_and_a
     fs::write(dir.join("tls.key"), server.key.as_bytes()).unwrap();
     let source = |arguments: &[&str]| muster_json(dir, &[&["source"], arguments, &["--dir", "n"]].concat());
     source(&["init", "--listen", &listen]);
-    let in_the_clear = muster(dir, &["source", "websocket", "--dir", "n"]);
+    let in_the_clear = muster(dir, &["source", "set", "--websocket", "0.0.0.0:443", "--dir", "n"]);
     assert!(in_the_clear.code == 2 && in_the_clear.stderr.contains("--tls-cert"), "{}", in_the_clear.stderr);
-    source(&["certify", "--tls-cert", "tls.pem", "--tls-key", "tls.key"]);
-    source(&["websocket", "--listen", &websocket.to_string()]);
-    source(&["gate", "--keyring", cluster.files.keyring.to_str().unwrap()]);
+    source(&["set", "--tls-cert", "tls.pem", "--tls-key", "tls.key"]);
+    source(&["set", "--websocket", &websocket.to_string()]);
+    source(&["set", "--auth-callout", "--keyring", cluster.files.keyring.to_str().unwrap()]);
     source(&["add", "shop-1", "--static", "--device", &burned.terminals[1].device.to_string()]);
     let mut command = Command::new(tests::nats_server());
     command.arg("--config").arg(dir.join("n/nats.conf"));
@@ -81,6 +81,6 @@ async fn terminals_activate_and_send_heartbeats_over_wss_with_auth_callout_and_a
         running.wait_for_event("beats", beats).await.unwrap();
     }
 
-    source(&["websocket", "--off"]);
+    source(&["set", "--websocket", "off"]);
     assert!(!fs::read_to_string(dir.join("n/nats.conf")).unwrap().contains("websocket {"));
 }

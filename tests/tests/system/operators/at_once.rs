@@ -23,7 +23,7 @@ async fn concurrent_operators_lose_no_change() {
 async fn an_edit_in_the_console_loses_no_concurrent_change() {
     let office = CuttableCluster::open().await;
     let (kim, lee) = (office.operator("kim", &[1, 2, 3]), office.operator("lee", &[2, 3]));
-    kim.json(&format!("scenario add {} --blind", kim.scenario_file("his")));
+    kim.json(&format!("rule add {} --skip-tests", kim.scenario_file("his")));
     let browser = console::Browser::behind_a_forwarded_port(&kim).await;
     browser.an_edit_does_not_undo_the_scenarios_of_another(&lee);
 }
@@ -43,7 +43,7 @@ async fn operators_never_mistake_stale_state_for_current() {
         assert!(is_restricted(&ran.stdout) || ran.stderr.contains("no node with a quorum"), "{}", ran.stdout);
         is_restricted(&ran.stdout) && ran.stderr.is_empty()
     });
-    assert_eq!(kim.json("top")["legitimacy"]["restricted"], 1);
+    assert_eq!(kim.json("status --watch")["legitimacy"]["restricted"], 1);
     block_until("a current page", || is_restricted(&browser.get("/device?legitimacy=restricted")));
 
     [2, 3].iter().for_each(|node| office.links[&(OPERATORS, *node)].cut(true));
@@ -51,7 +51,7 @@ async fn operators_never_mistake_stale_state_for_current() {
     assert!(ran.code == 0 && !is_restricted(&ran.stdout), "{}{}", ran.stdout, ran.stderr);
     assert!(ran.stderr.contains("no node with a quorum") && ran.stderr.contains("s old"), "{}", ran.stderr);
     block_until("a page that says its age", || browser.get("/device").contains("may be missing changes"));
-    let top = office.operator("alone", &[1]).json("top");
+    let top = office.operator("alone", &[1]).json("status --watch");
     assert!(
         top["troubles"].as_array().unwrap().iter().any(|it| text(&it["what"]).contains("s old")),
         "{top}"
@@ -88,10 +88,10 @@ fn renewals_add_up(kim: &Operator, lee: &Operator) {
 }
 
 fn a_preview_is_shown_again(kim: &Operator, lee: &Operator) {
-    let hers = format!("policy adopt {} --reason tried --by lee --blind", lee.policy_file("hers"));
+    let hers = format!("policy adopt {} --reason tried --by lee --skip-tests", lee.policy_file("hers"));
     let shown = answer_twice(
         kim,
-        &format!("policy adopt {} --reason tried --blind", kim.policy_file("his")),
+        &format!("policy adopt {} --reason tried --skip-tests", kim.policy_file("his")),
         "no",
         || {
             lee.json(&hers);
@@ -101,15 +101,15 @@ fn a_preview_is_shown_again(kim: &Operator, lee: &Operator) {
     assert!(kim.run("policy show").stdout.contains("[policy.hers]"));
 
     for name in ["his", "old"] {
-        kim.json(&format!("scenario add {} --blind", kim.scenario_file(name)));
+        kim.json(&format!("rule add {} --skip-tests", kim.scenario_file(name)));
     }
-    let preview = lee.run(&format!("scenario add {} --dry-run", lee.scenario_file("hers"))).stdout;
+    let preview = lee.run(&format!("rule add {} --dry-run", lee.scenario_file("hers"))).stdout;
     assert!(preview.contains("tested on history from") && !preview.contains("--dry-run"), "{preview}");
-    let hers = format!("scenario add {} --blind", lee.scenario_file("hers"));
-    answer_twice(kim, "scenario remove old", "yes", || {
+    let hers = format!("rule add {} --skip-tests", lee.scenario_file("hers"));
+    answer_twice(kim, "rule remove old", "yes", || {
         lee.json(&hers);
     });
-    let in_force = kim.run("scenario show").stdout;
+    let in_force = kim.run("rule show").stdout;
     assert!(in_force.contains("[scenario.hers]") && !in_force.contains("[scenario.old]"), "{in_force}");
 }
 

@@ -28,7 +28,7 @@ async fn interrupt(who: &Operator, arguments: &[&str], signal: Signal) -> String
 
 pub(super) async fn each_command_says_how_to_go_on(who: &Operator) {
     for (file, signal) in [("int.csv", Signal::INT), ("term.csv", Signal::TERM)] {
-        let issue = ["code", "issue", "--count", "2", "--out", file, "--reference", "Kim's order"];
+        let issue = ["code", "issue", "--count", "2", "--out", file, "--order", "Kim's order"];
         let said = interrupt(who, &issue, signal).await;
         let again =
             format!(r"`muster code issue --resume {file} '--order=Kim'\''s order' --context silent.json`");

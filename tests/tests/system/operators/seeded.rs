@@ -128,13 +128,13 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
             }
             7 | 8 => match own_scenario.take() {
                 Some(name) => {
-                    (format!("scenario remove {name} --blind"), ChangeKind::ScenarioRemoved { name })
+                    (format!("rule remove {name} --skip-tests"), ChangeKind::ScenarioRemoved { name })
                 }
                 None => {
-                    (format!("scenario add {} --blind", who.scenario_file(&name)), ChangeKind::ScenarioAdded)
+                    (format!("rule add {} --skip-tests", who.scenario_file(&name)), ChangeKind::ScenarioAdded)
                 }
             },
-            _ => (format!("policy adopt {} --blind", who.policy_file(&name)), ChangeKind::Policies),
+            _ => (format!("policy adopt {} --skip-tests", who.policy_file(&name)), ChangeKind::Policies),
         };
         let ran = who.run(&format!("{line} --reason {name} --json"));
         assert!([0, 3, 4].contains(&ran.code) || ran.stdout.contains("no rule"), "{line}: {}", ran.stdout);
@@ -187,7 +187,7 @@ fn check_licenses_and_devices(auditor: &Operator, before: &[Value], changes: &[C
 }
 
 fn check_rules(auditor: &Operator, changes: &[Change]) {
-    let scenarios = auditor.run("scenario show").stdout;
+    let scenarios = auditor.run("rule show").stdout;
     let mut removed = BTreeSet::new();
     for change in changes.iter().rev() {
         match &change.what {

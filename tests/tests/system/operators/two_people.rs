@@ -75,7 +75,7 @@ async fn a_fleet_ban_needs_its_count_and_a_second_approver_and_is_undone_from_th
         at_kims.send("POST", "/act/source", &format!("source={SOURCE}&do=ban&reason=%3Cb%3Eflood"));
     assert!(question.contains(SAYS) && question.contains("Request approval"), "{question}");
     assert!(answer(&at_kims, "/act/source", &question, "12").contains("does not match"));
-    assert!(!program.run("large-change list").stdout.contains(SOURCE));
+    assert!(!program.run("bulk-change list").stdout.contains(SOURCE));
     let asked = answer(&at_kims, "/act/source", &question, "13");
     let path = between(&asked, "location: ", '\r');
     let id = path.strip_prefix("/large-change/").unwrap();
@@ -88,10 +88,10 @@ async fn a_fleet_ban_needs_its_count_and_a_second_approver_and_is_undone_from_th
     assert!(pending.stderr.contains(&format!("approval approve change-{id} ")), "{}", pending.stderr);
     assert!(kim.run(&format!("{same_ban} --json")).stdout.contains(r#""code":"DECLINED""#));
     for not_a_second in [&kim, &sam, &program] {
-        assert_eq!(not_a_second.run(&format!("large-change confirm {id} --reason ok --yes")).code, 4);
+        assert_eq!(not_a_second.run(&format!("approval approve change-{id} --reason ok --yes")).code, 4);
     }
     assert_eq!(
-        (ali.run(&format!("bulk-change approve {id} --reason ok")).code, bans()),
+        (ali.run(&format!("approval approve change-{id} --reason ok")).code, bans()),
         (4, 0),
         "he needs the number too"
     );
@@ -113,7 +113,7 @@ async fn a_fleet_ban_needs_its_count_and_a_second_approver_and_is_undone_from_th
     assert!(at_kims.get("/orders").contains("value=\"undo\""));
     at_kims.send("POST", path, "do=undo&reason=wrong");
     assert_eq!(
-        (bans(), text(&kim.json(&format!("large-change show {id}"))["standing"]).as_str()),
+        (bans(), text(&kim.json(&format!("bulk-change show {id}"))["standing"]).as_str()),
         (0, "undone")
     );
 
@@ -142,7 +142,7 @@ async fn support_cannot_lift_a_bulk_ban_and_an_exception_says_that_the_ban_stays
         &[
             "--context",
             &program.context,
-            "scenario",
+            "rule",
             "allow",
             &format!("source {SOURCE}"),
             "--for",

@@ -27,7 +27,7 @@ pub struct ReplacedSite {
     pub met_at: Option<Instant>,
     /// Its log time, heartbeat count and webhook count, sampled after it should have stopped.
     pub activity: Vec<[u64; 3]>,
-    /// The output of `cluster fence writes`.
+    /// The output of `backup fence writes`.
     pub listed: BTreeSet<String>,
 }
 

@@ -66,7 +66,7 @@ async fn new_members_and_restores_get_all_history_after_the_cold_segment() {
         let mut restored = site.replacement(name, 1).await;
         let config = restored.config(restored.ids()[0]);
         restored
-            .json(&format!("cluster restore --config {config} --from backups --until {moment} --rehearsal"));
+            .json(&format!("backup restore --config {config} --from backups --until {moment} --rehearsal"));
         restored.start().await;
         assert_eq!(["kept", "late"].map(|sale| restored.has_sale(sale)), [true, name == "latest"]);
         let history = format!("--data {}", restored.data());

@@ -130,7 +130,7 @@ impl Drill {
             fs::read_to_string(tests::root().join("ops/deploy/systemd/muster-backup.service")).unwrap();
         let options = unit.split("MUSTER_BACKUP_OPTIONS=").nth(1).unwrap().split('"').next().unwrap();
         let command = format!(
-            "muster cluster backup --config cluster/nodes/{node}/node.toml --to local {options} --json --upload '{}' 2>>upload.log || \
+            "muster backup create --config cluster/nodes/{node}/node.toml --to local {options} --json --upload '{}' 2>>upload.log || \
              {{ cat upload.log; false; }}",
             tests::root().join("ops/deploy/backup/upload-rclone").display()
         );
@@ -155,7 +155,7 @@ impl Drill {
                 if report["bytes"].as_u64() > Some(64 << 20) {
                     self.cluster.assert_refused(
                         &format!(
-                            "cluster restore --check --config cluster/nodes/{node}/node.toml --from local"
+                            "backup restore --check --config cluster/nodes/{node}/node.toml --from local"
                         ),
                         5,
                         file,

@@ -151,7 +151,7 @@ async fn after_an_expiry_every_job_works_from_the_horizon() {
         }
     };
     link_segments(&site);
-    site.json("retention release court --yes --reason test");
+    site.json("retention hold --release court --yes --reason test");
     until("an expiry", || {
         link_segments(&site);
         site.horizon()
@@ -192,7 +192,7 @@ async fn after_an_expiry_every_job_works_from_the_horizon() {
     site.json("log check old.proof --key cluster/cluster.public.json");
     site.json(&format!("log prove {} --out kept.proof", horizon + 1));
     assert!(
-        site.json(&format!("replay what-if --scenarios shipped {history}"))["through"].as_u64() > Some(point)
+        site.json(&format!("replay what-if --rules shipped {history}"))["through"].as_u64() > Some(point)
     );
     site.json("rule adopt --shipped --dry-run --reason test");
     site.assert_expired("log prove 5");
@@ -205,7 +205,7 @@ async fn after_an_expiry_every_job_works_from_the_horizon() {
     site.json(&site.backup("backups"));
     site.cut_power();
     let mut restored = site.replacement("restored", 1).await;
-    let restore = format!("cluster restore --config {} --from backups --until", restored.config(5));
+    let restore = format!("backup restore --config {} --from backups --until", restored.config(5));
     restored.assert_expired(&format!("{restore} 5"));
     restored.json(&format!("{restore} {point}"));
     restored.start().await;

@@ -48,18 +48,18 @@ async fn a_fence_survives_a_restart_and_lifting_it_fences_the_other_cluster() {
     old.until_all_report(&FENCED).await;
     old.link.switch(true);
     assert_eq!(sell(&old.api(), "refused").await, None);
-    assert_eq!([old.run("cluster status").code, old.run(&old.backup("backups")).code], [3, 4]);
+    assert_eq!([old.run("status").code, old.run(&old.backup("backups")).code], [3, 4]);
     assert_eq!(old.unshared_sales("").unwrap(), ["lost"]);
-    assert_eq!(old.run("cluster fence lift").code, 4, "the new cluster is serving");
+    assert_eq!(old.run("backup fence lift").code, 4, "the new cluster is serving");
 
     new.json(&new.backup("backups"));
     new.cut_power();
     old.cut_power();
     old.boot();
     old.until_all_report(&FENCED).await;
-    assert_eq!(old.json("cluster fence lift")["duplicate"], false);
+    assert_eq!(old.json("backup fence lift")["duplicate"], false);
     old.start().await;
-    assert_eq!(old.json("cluster fence lift")["duplicate"], true);
+    assert_eq!(old.json("backup fence lift")["duplicate"], true);
     new.boot();
     new.until_all_report(&FENCED).await;
     assert_eq!(new.unshared_sales("").unwrap(), ["later"]);
@@ -78,7 +78,7 @@ async fn a_copy_beside_production_is_refused_or_waits_until_an_operator_takes_ov
     rehearsal.restore("--from backups --rehearsal");
     rehearsal.start().await;
     rehearsal.until_all_report(&REHEARSAL).await;
-    assert_eq!([rehearsal.run("cluster status").code, rehearsal.run("cluster take-over").code], [0, 4]);
+    assert_eq!([rehearsal.run("status").code, rehearsal.run("backup take-over").code], [0, 4]);
     rehearsal.json(&rehearsal.backup("backups"));
     let mut copy = production.replacement("copy", 3).await;
     for source in ["backups/rehearsal".to_owned(), format!("backups --also {}", rehearsal.data())] {
@@ -101,7 +101,7 @@ async fn a_copy_beside_production_is_refused_or_waits_until_an_operator_takes_ov
     production.sell("lost").await;
     assert_eq!((sell(&copy.api(), "refused").await, shared.webhooks_of(&copy)), (None, Vec::new()));
 
-    copy.json("cluster take-over");
+    copy.json("backup take-over");
     copy.start().await;
     production.until_all_report(&FENCED).await;
     copy.until_heartbeats().await;
@@ -122,7 +122,7 @@ async fn a_copy_that_waits_for_its_takeover_adds_no_member_of_its_predecessor() 
     production.cut_power();
     // The leader reconciles its membership after each round of peer reports.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    copy.json("cluster take-over");
+    copy.json("backup take-over");
     copy.start().await;
     copy.until("it is the only member", |all| all[0].members.len() == 1).await;
 }
@@ -155,7 +155,7 @@ async fn a_recovery_during_a_nats_outage_does_not_fence_and_keeps_its_recovery_p
     new.until_all_report(&PREDECESSOR_RUNNING).await;
     old.until_heartbeats().await;
     new.link.switch(true);
-    new.json("cluster take-over");
+    new.json("backup take-over");
     old.until_all_report(&FENCED).await;
     let restore = new.until("the restore is shown", |all| all[0].restore.is_some()).await.remove(0).restore;
     assert_eq!(serde_json::json!(restore.unwrap().recovery_point), report["recovery_point"]);
@@ -206,7 +206,7 @@ async fn forged_statements_and_replayed_replies_stop_nobody() {
     let is_reply = |probe: Probe| probe.asker == 2 && probe.sender.instance != 2;
     while !Probe::open(&heard.next().await.unwrap().payload, keyring.ticket_key()).is_some_and(is_reply) {}
     // It would start a generation if the node believed that another cluster is serving.
-    assert_eq!(site.json("cluster take-over")["duplicate"], true);
+    assert_eq!(site.json("backup take-over")["duplicate"], true);
     assert!(sell(&site.api(), "served").await.is_some());
 
     nats.publish(HISTORY_SUBJECT, probe(3, vec![valid]).seal(keyring.ticket_key())).await.unwrap();
@@ -257,9 +257,9 @@ async fn an_authorizer_returns_to_a_replaced_history_only_after_a_reset() {
 
     // Undo the recovery on a cluster that does not know of it.
     let generation = new.json(&new.backup("backups"))["history"]["generation"].take();
-    assert_eq!(old.run("cluster fence lift").code, 4);
+    assert_eq!(old.run("backup fence lift").code, 4);
     for is_repeated in [false, true] {
-        assert_eq!(old.json(&format!("cluster fence lift --replace {generation}"))["duplicate"], is_repeated);
+        assert_eq!(old.json(&format!("backup fence lift --replace {generation}"))["duplicate"], is_repeated);
     }
     old.link.switch(true);
     new.until_all_report(&FENCED).await;
@@ -325,7 +325,7 @@ async fn a_cluster_made_by_the_released_program_is_reported_and_is_fenced_once_u
     old.nodes.program = released.muster;
     old.boot();
     // Releases before 0.3.0 cannot be fenced.
-    if old.run("cluster fence --help").code == 0 {
+    if old.run("backup fence --help").code == 0 {
         old.until_all_report(&FENCED).await;
     } else {
         new.until_all_report(&TWO_CLUSTERS).await;

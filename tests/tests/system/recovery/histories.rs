@@ -22,7 +22,7 @@ async fn the_replacing_history_wins_and_an_operator_chooses_between_siblings() {
     let check = |options: &str| original.restore_first(&format!("--check --from backups {options}"));
     assert_eq!(original.json(&check(""))["backup"], of_one["backup"]);
     assert_eq!(original.json(&check("--generation 1"))["history"]["generation"], 1);
-    let own_files = format!("cluster restore --check --config {} --from backups", original.config(1));
+    let own_files = format!("backup restore --check --config {} --from backups", original.config(1));
     assert_eq!([original.run(&own_files).code, original.run(&check("--generation 2")).code], [2, 2]);
     let survivors = format!("--dry-run --from first --also {} --also {}", original.data(), one.data());
     let kept = other.json(&other.restore_first(&survivors))["kept_through_index"].as_u64();
@@ -37,8 +37,8 @@ async fn the_replacing_history_wins_and_an_operator_chooses_between_siblings() {
 
     one.start().await;
     one.until_all_report(&TWO_CLUSTERS).await;
-    assert_eq!(one.run("cluster status").code, 5);
-    one.json("cluster take-over");
+    assert_eq!(one.run("status").code, 5);
+    one.json("backup take-over");
     other.until_all_report(&FENCED).await;
     let winner = one.json(&one.backup("backups --keep-last 1"));
     assert_eq!(winner["pruned"], json!([of_other["backup"], of_one["backup"]]));
@@ -58,7 +58,7 @@ async fn a_restore_names_the_keys_that_were_retired_after_the_backup() {
     site.json(&site.backup("backups"));
     site.cut_power();
     let retire = |purpose| {
-        for verb in ["stage", "promote", "retire --key 1 --danger-unasked"] {
+        for verb in ["stage", "promote", "retire --key 1 --force"] {
             site.json(&format!("keys {verb} --purpose {purpose}"));
         }
     };
@@ -95,9 +95,9 @@ async fn nodes_that_start_seconds_apart_begin_one_generation() {
     site.until_heartbeats().await;
     site.cut_power();
     for node in site.ids() {
-        site.json(&format!("cluster backup --config {} --to backups", site.config(node)));
+        site.json(&format!("backup create --config {} --to backups", site.config(node)));
         std::fs::remove_dir_all(shared.staged.stage.cluster.data_directory(node).unwrap()).unwrap();
-        site.json(&format!("cluster restore --config {} --from backups", site.config(node)));
+        site.json(&format!("backup restore --config {} --from backups", site.config(node)));
     }
     site.boot_node(leader % 3 + 1);
     tokio::time::sleep(Duration::from_secs(5)).await;

@@ -15,7 +15,7 @@ impl Site {
     }
 
     pub(super) fn roll_back(&self, node: u64, options: &str) -> String {
-        format!("cluster restore --config {} --from backups {options}", self.config(node))
+        format!("backup restore --config {} --from backups {options}", self.config(node))
     }
 
     /// Damages the end of a data directory's log, until nothing records the commit of this entry.
@@ -63,7 +63,7 @@ async fn a_grown_cluster_keeps_its_members_and_status_ignores_a_removed_one() {
 
     site.json("member remove 1 --reason test");
     let shown = || {
-        let status: Value = serde_json::from_str(&site.run("cluster status --json").stdout).unwrap();
+        let status: Value = serde_json::from_str(&site.run("status --json").stdout).unwrap();
         Vec::from_iter(status["nodes"].as_array().unwrap().iter().map(|it| it["status"]["node"].as_u64()))
     };
     until("status leaves it out", || (shown() == [Some(2), Some(3)]).then_some(())).await;
@@ -92,7 +92,7 @@ async fn a_rollback_exports_net_effects_and_repeats_only_the_selected_changes() 
         format!("device mark-found {}", devices[4]),
         "retention hold court".to_owned(),
         "retention hold brief".to_owned(),
-        "retention release brief --yes".to_owned(),
+        "retention hold --release brief --yes".to_owned(),
     ] {
         site.json(&format!("{line} --reason test"));
     }
@@ -121,7 +121,7 @@ async fn a_rollback_exports_net_effects_and_repeats_only_the_selected_changes() 
     }
 
     let is_accepted = |site: &Site, name| {
-        site.run(&format!("cluster status --json --context {name}/context.json"))
+        site.run(&format!("status --json --context {name}/context.json"))
             .stdout
             .contains("\"applied\"")
     };
@@ -134,7 +134,7 @@ async fn a_rollback_exports_net_effects_and_repeats_only_the_selected_changes() 
     assert!(site.json("audit").to_string().contains("court"));
     site.json("device revoke --list undone/revoke.txt --yes --reason again");
     site.json(&format!("customer erase {} --yes", erase.lines().next().unwrap()));
-    site.json("retention release court --yes --reason closed");
+    site.json("retention hold --release court --yes --reason closed");
     site.cut_power();
     site.start().await;
     assert_eq!(site.json("retention status")["holds"], json!({}), "it is logged only once");

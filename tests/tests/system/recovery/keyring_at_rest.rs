@@ -86,7 +86,7 @@ async fn pipes_credentials_and_commands_are_read_and_bad_descriptors_are_refused
     }
     shell(
         dir,
-        r#"CREDENTIALS_DIRECTORY=$PWD "$MUSTER" cluster backup --config nodes/1/node.toml --to ../backups"#,
+        r#"CREDENTIALS_DIRECTORY=$PWD "$MUSTER" backup create --config nodes/1/node.toml --to ../backups"#,
     );
 
     fs::write(&keyring, json!({"command": ["sh", "-c", "touch ran; cat plain"]}).to_string()).unwrap();

@@ -74,7 +74,7 @@ async fn each_step_waits_for_all_members_and_a_node_with_retired_keys_stops_serv
     until("new segments", || ([1, 2, 3].map(newest_key) == [2, 2, 1].map(Some)).then_some(())).await;
     site.until_heartbeats().await;
 
-    site.json("keys retire --purpose license --key 1 --danger-unasked");
+    site.json("keys retire --purpose cluster --key 1 --force");
     let all = site.until("node 3 is obsolete", |all| reports(&all[2], &KEYRING_OBSOLETE)).await;
     assert!(!reports(&all[0], &KEYRING_OBSOLETE));
     assert_eq!(site.run(&format!("node health --config {}", site.config(3))).code, 5);
@@ -107,7 +107,7 @@ async fn a_node_keeps_its_keyring_if_the_new_one_is_broken_foreign_or_older() {
     let list = until("a list of six", || cut_off().filter(|list| list.lines().count() == 7)).await;
     assert_eq!(provisioning::table::read(&list, &["device"]).unwrap().len(), 6);
     assert_refused(&site, "keys retire --purpose ticket --key 2", 5, "cannot be withdrawn");
-    site.json("keys retire --purpose cluster --key 1 --danger-unasked");
+    site.json("keys retire --purpose cluster --key 1 --force");
     let is_retired = |all: &[Status]| !all[0].keys.iter().any(|it| it.purpose == "cluster" && it.key == 1);
     let (loaded, newest) = (site.until("it is retired", is_retired).await.remove(0).keys, text());
 
@@ -137,7 +137,7 @@ async fn a_node_keeps_its_keyring_if_the_new_one_is_broken_foreign_or_older() {
     site.json("keys promote --all");
     assert_refused(&site, "keys stage --stolen", 2, "--again");
     assert_refused(&site, "keys retire --purpose ticket --key 1", 5, "the NATS server 127.0.0.1");
-    site.json("keys retire --purpose ticket --key 1 --danger-unasked");
+    site.json("keys retire --purpose ticket --key 1 --force");
     site.until("both issues end", |all| {
         !reports(&all[0], &KEYRING_REFUSED) && !reports(&all[0], &STOLEN_KEYS_ACCEPTED)
     })

@@ -11,8 +11,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use tests::wait::until;
 
-const BACKUP: &str = "cluster backup --config cluster/nodes/1/node.toml --to backups";
-const CHECK: &str = "cluster restore --check --config cluster/nodes/1/node.toml --from";
+const BACKUP: &str = "backup create --config cluster/nodes/1/node.toml --to backups";
+const CHECK: &str = "backup restore --check --config cluster/nodes/1/node.toml --from";
 const FIRST: &str = "segment-0000000000000001.log";
 
 fn file_in(cluster: &Cluster, report: &Value, name: &str) -> PathBuf {
@@ -58,7 +58,7 @@ async fn an_archive_that_is_not_mounted_is_not_written_and_fails_the_backup() {
     fs::remove_dir_all(&mount).unwrap();
     cluster.assert_refused(BACKUP, 5, "adopt-archive");
     assert_eq!(
-        cluster.json("cluster adopt-archive --config cluster/nodes/1/node.toml")["lacks_history"],
+        cluster.json("backup adopt-archive --config cluster/nodes/1/node.toml")["lacks_history"],
         true
     );
     assert_ne!(cluster.json(BACKUP)["not_included"], json!([]));

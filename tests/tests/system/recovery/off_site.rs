@@ -41,7 +41,7 @@ async fn the_keyring_from_before_a_promotion_restores_later_backups() {
     let keyring = ops_replay::read_keyring(&site.path("cluster/keyring.json")).unwrap();
     assert!(keyring.key_set(1).is_some() && keyring.import_key(1).is_none());
     site.cut_power();
-    stored.json("keys promote --all --danger-unasked");
+    stored.json("keys promote --all --force");
     stored.restore("--from backups");
     stored.start().await;
     assert!(stored.has_sale("promoted"));

@@ -8,7 +8,7 @@ use std::process::Command;
 use tests::wait::until;
 
 fn restore(node: u64, options: &str) -> String {
-    format!("cluster restore --config cluster/nodes/{node}/node.toml --from backups{options}")
+    format!("backup restore --config cluster/nodes/{node}/node.toml --from backups{options}")
 }
 
 impl Cluster {
@@ -37,7 +37,7 @@ impl Cluster {
 async fn one_backup_and_a_surviving_archive_give_the_latest_state_or_an_earlier_one() {
     let (programs, mut cluster) = (tests::programs(), Cluster::start(&tests::programs()).await);
     cluster.shorten_history(&programs).await;
-    cluster.json("cluster backup --config cluster/nodes/1/node.toml --to backups");
+    cluster.json("backup create --config cluster/nodes/1/node.toml --to backups");
     let device = cluster.staged.stage.devices().next().unwrap().to_string();
     let before_revocation = cluster.applied().await;
     cluster.json(&format!("device revoke {device} --yes --reason test"));
@@ -77,12 +77,12 @@ async fn one_backup_and_a_surviving_archive_give_the_latest_state_or_an_earlier_
     let names_the_cause =
         |status: &String| status.contains(RESTORE_WAITS.code) && status.contains("--without 1");
     let status =
-        until("the wait", || Some(cluster.try_run("cluster status").stdout).filter(names_the_cause)).await;
+        until("the wait", || Some(cluster.try_run("status").stdout).filter(names_the_cause)).await;
     assert!(!status.contains("NO_LEADER") && !status.contains("NO_QUORUM"), "{status}");
     cluster.start_restored().await;
     assert!(cluster.is_revoked(&device));
 
-    cluster.json("cluster backup --config cluster/nodes/2/node.toml --to backups");
+    cluster.json("backup create --config cluster/nodes/2/node.toml --to backups");
     cluster.lose_data_directories();
     // The longer log of a node that got another `--until` must not win.
     cluster.json(&restore(1, &format!(" --until {before_revocation} --repeat none")));
@@ -91,7 +91,7 @@ async fn one_backup_and_a_surviving_archive_give_the_latest_state_or_an_earlier_
     cluster.start_as(2, &programs).await;
     let is_named = |status: &String| status.contains("was not restored with the same `--until`");
     let status =
-        until("the mismatch", || Some(cluster.try_run("cluster status").stdout).filter(is_named)).await;
+        until("the mismatch", || Some(cluster.try_run("status").stdout).filter(is_named)).await;
     assert!(!status.contains("\nrestored"), "that was the restore before: {status}");
     for node in [1, 2] {
         cluster.staged.stage.cluster.kill(node).unwrap();
@@ -120,13 +120,13 @@ async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undo
         status.stdout.replace(' ', "").contains("\"licensed\":true")
     };
     until("a token", || has_token().then_some(())).await;
-    let sell = |name| format!("code issue --count 1 --out {name}.csv --reference {name}");
+    let sell = |name| format!("code issue --count 1 --out {name}.csv --order {name}");
     cluster.json(&sell("erased"));
     let code = provisioning::codes::read_codes(&cluster.dir().join("erased.csv")).unwrap().remove(0);
     let erasure = format!("code,reference\n{code},\n");
     nodes_client::files::write_secret(&cluster.dir().join("erasure.csv"), erasure.as_bytes()).unwrap();
     cluster.json("code reference --list erasure.csv --yes");
-    cluster.json("cluster backup --config cluster/nodes/1/node.toml --to backups");
+    cluster.json("backup create --config cluster/nodes/1/node.toml --to backups");
     for name in ["lost", "released"] {
         cluster.json(&sell(name));
     }
@@ -143,7 +143,7 @@ async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undo
         cluster.staged.stage.cluster.stop(1).await.unwrap();
         cluster.staged.stage.cluster.launch().await.unwrap();
     }
-    cluster.json("cluster backup --config cluster/nodes/1/node.toml --to later");
+    cluster.json("backup create --config cluster/nodes/1/node.toml --to later");
     cluster.staged.stage.cluster.kill(1).unwrap();
     std::fs::rename(cluster.data(1), cluster.dir().join("survivor")).unwrap();
     std::fs::rename(old_keyring, keyring).unwrap();
@@ -155,7 +155,7 @@ async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undo
         );
     }
     cluster.json("cluster init --dir other --nodes 1 --nats nats://127.0.0.1:1");
-    let foreign = "cluster restore --config other/nodes/1/node.toml --from backups --until latest --dry-run";
+    let foreign = "backup restore --config other/nodes/1/node.toml --from backups --until latest --dry-run";
     cluster.assert_refused(foreign, 2, "belongs to cluster");
 
     cluster.json(&restore(1, " --until latest"));
@@ -173,10 +173,10 @@ async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undo
             duplicate,
             "{name}"
         );
-        let listed = cluster.json(&format!("code list --reference {name}"));
+        let listed = cluster.json(&format!("code list --order {name}"));
         assert_eq!(listed.as_array().unwrap().len(), found, "{name}{flags}");
     }
-    assert_eq!(cluster.json("code void --reference lost --reason refund --yes")["codes"], 1);
+    assert_eq!(cluster.json("code void --order lost --reason refund --yes")["codes"], 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -189,7 +189,7 @@ async fn one_backup_that_was_made_by_the_released_program_rebuilds_the_cluster()
     cluster.remove_old_segments(1, &programs).await;
     let (mut command, orders) = (Command::new(&programs.muster), cluster.ordered.clone());
     cluster.serves().await;
-    command.args("cluster backup --config cluster/nodes/1/node.toml --to backups".split(' '));
+    command.args("backup create --config cluster/nodes/1/node.toml --to backups".split(' '));
     let made = ran(command.current_dir(cluster.dir()).output().unwrap());
     if made.stderr.contains("unrecognized subcommand") {
         return;

@@ -41,7 +41,7 @@ fn run(dir: &Path, command: &str) -> Value {
 /// A directory with a cluster in `old`.
 fn initialized() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
-    run(dir.path(), &format!("cluster init --dir old --gate --nats-host n.example {HOSTS}"));
+    run(dir.path(), &format!("cluster init --dir old --auth-callout --nats-host n.example {HOSTS}"));
     dir
 }
 
@@ -58,7 +58,7 @@ fn the_essential_files_suffice_and_the_same_hosts_keep_their_ports() {
         Vec::from_iter(fs::read_dir(dir.join("old")).unwrap().map(|entry| entry.unwrap().file_name()));
     keep_essential_files(&dir.join("old"));
     let done =
-        run(dir, &format!("cluster replace --dir old --out new {HOSTS} --host c.example --host a.example"));
+        run(dir, &format!("backup replace --dir old --out new {HOSTS} --host c.example --host a.example"));
     assert_eq!(done["certificate_requests"], json!([]));
     for name in shared {
         assert!(dir.join("new").join(&name).exists(), "{name:?} is not listed");
@@ -73,7 +73,7 @@ fn the_essential_files_suffice_and_the_same_hosts_keep_their_ports() {
 
     fs::remove_file(dir.join("old/ca.key")).unwrap();
     let refused =
-        muster(dir, &["cluster", "replace", "--dir", "old", "--out", "other", "--host", "a.example"]);
+        muster(dir, &["backup", "replace", "--dir", "old", "--out", "other", "--host", "a.example"]);
     assert_eq!(refused.code, 2, "the built-in CA needs its key");
 }
 
@@ -97,7 +97,7 @@ fn nodes_with_an_external_ca_can_be_restored_once_their_requests_are_signed() {
         if api {
             edit(&template, |text| text.replacen("node.pem", "peers.pem", 1));
         }
-        let done = run(dir, "cluster replace --dir old --out new --host x.example --host y.example");
+        let done = run(dir, "backup replace --dir old --out new --host x.example --host y.example");
         let config = read_node_config(&dir.join("new/nodes/4/node.toml")).unwrap();
         assert!(check_before_restore(&config).is_err());
         let requests = done["certificate_requests"].as_array().unwrap();

@@ -15,7 +15,7 @@ impl Site {
     }
 
     fn accepts(&self, token: &str) -> bool {
-        self.run(&format!("cluster status --json --context {token}/context.json"))
+        self.run(&format!("status --json --context {token}/context.json"))
             .stdout
             .contains("\"applied\"")
     }
@@ -95,7 +95,7 @@ async fn one_surviving_disk_keeps_revocations_and_erasures_for_all_nodes_and_thr
         assert_eq!(site.json(&site.roll_back(node, &until_point))["undone"], json!([]));
         site.boot_node(node);
     }
-    until("the wait", || site.run("cluster status").stdout.contains(RESTORE_WAITS.code).then_some(())).await;
+    until("the wait", || site.run("status").stdout.contains(RESTORE_WAITS.code).then_some(())).await;
     assert!(!site.accepts("leaked"));
     assert!(!site.run(&format!("device show {erased}")).stdout.contains(NAME));
 
@@ -138,7 +138,7 @@ async fn nodes_with_contradicting_selections_wait_until_one_is_restored_again() 
         site.json(&site.roll_back(node, &format!("--until {point} --repeat {selection}")));
     }
     site.boot();
-    until("the mismatch", || site.run("cluster status").stdout.contains("`--repeat`").then_some(())).await;
+    until("the mismatch", || site.run("status").stdout.contains("`--repeat`").then_some(())).await;
 
     site.nodes.kill(3).unwrap();
     fs::remove_dir_all(site.path("cluster/nodes/3/data")).unwrap();

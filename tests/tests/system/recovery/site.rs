@@ -157,7 +157,7 @@ impl Site {
     /// Step 2 of the runbook.
     pub async fn replacement(&self, name: &str, nodes: u8) -> Site {
         let hosts: String = (1..=nodes).map(|at| format!(" --host 127.0.0.{at}")).collect();
-        self.json(&format!("cluster replace --dir {} --out {name}{hosts} {}", self.name, free_ports()));
+        self.json(&format!("backup replace --dir {} --out {name}{hosts} {}", self.name, free_ports()));
         let site = Site::open(&self.root, name, (self.link.address, self.link.server)).await;
         site.edit_configs(|text| text.replace(&format!("/{}/hook", self.name), &format!("/{name}/hook")));
         site
@@ -259,12 +259,12 @@ impl Site {
 
     /// The command that backs up the first node.
     pub fn backup(&self, to: &str) -> String {
-        format!("cluster backup --config {} --to {to}", self.config(self.ids()[0]))
+        format!("backup create --config {} --to {to}", self.config(self.ids()[0]))
     }
 
     /// The command that restores the first node.
     pub fn restore_first(&self, options: &str) -> String {
-        format!("cluster restore --config {} --until latest {options}", self.config(self.ids()[0]))
+        format!("backup restore --config {} --until latest {options}", self.config(self.ids()[0]))
     }
 
     /// Restores every node, and returns the last report.
@@ -273,7 +273,7 @@ impl Site {
         let mut report = Value::Null;
         for node in self.ids() {
             report = self
-                .json(&format!("cluster restore --config {} --until latest {options}", self.config(node)));
+                .json(&format!("backup restore --config {} --until latest {options}", self.config(node)));
         }
         report
     }
@@ -322,12 +322,12 @@ impl Site {
     }
 
     pub fn has_sale(&self, reseller: &str) -> bool {
-        self.json("code resellers").to_string().contains(&format!("\"{reseller}\""))
+        self.json("code list --resellers").to_string().contains(&format!("\"{reseller}\""))
     }
 
-    /// The resellers of the sales that `cluster fence writes` lists.
+    /// The resellers of the sales that `backup fence writes` lists.
     pub fn unshared_sales(&self, options: &str) -> Option<Vec<String>> {
-        let ran = self.run(&format!("cluster fence writes --json --data {} {options}", self.data()));
+        let ran = self.run(&format!("backup fence writes --json --data {} {options}", self.data()));
         let report: Value = serde_json::from_str(&ran.stdout).ok()?;
         let writes = report["writes"].as_array()?.iter();
         Some(writes.filter_map(|it| Some(it["event"]["data"]["reseller"].as_str()?.to_owned())).collect())

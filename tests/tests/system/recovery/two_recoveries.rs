@@ -164,7 +164,7 @@ impl Drill {
         }
         self.clients.shutdown().await;
         self.current().until_heartbeats().await;
-        let resellers = self.current().json("code resellers").to_string();
+        let resellers = self.current().json("code list --resellers").to_string();
         let present = resellers.split('"').map(str::to_owned).collect();
         let sales = self.sales.lock();
         let listed: usize = self.replaced.values().map(|old| old.listed.len()).sum();

@@ -103,7 +103,7 @@ impl Life {
     fn back_up(&mut self) {
         self.backup = Some((Instant::now(), self.cluster.ordered.len()));
         for node in self.nodes() {
-            self.run(&format!("cluster backup --config cluster/nodes/{node}/node.toml --to backups"));
+            self.run(&format!("backup create --config cluster/nodes/{node}/node.toml --to backups"));
         }
     }
 
@@ -123,7 +123,7 @@ impl Life {
             std::fs::remove_dir_all(self.archive(2)).unwrap();
         }
         for node in self.nodes() {
-            self.run(&format!("cluster restore --config cluster/nodes/{node}/node.toml --from backups"));
+            self.run(&format!("backup restore --config cluster/nodes/{node}/node.toml --from backups"));
         }
         self.rolled_back = Some(began..Instant::now());
         self.cluster.ordered.truncate(orders);

@@ -31,12 +31,7 @@ fn names_of(flag: &Arg) -> Vec<String> {
 
 fn differences(released: &ReleasedCommand, programs: &[Command]) -> Vec<String> {
     let program = programs.iter().find(|program| program.get_name() == released.command[0]).unwrap();
-    let mut words = Vec::from_iter(released.command.iter().map(Into::into));
-    if program.get_name() == "muster" {
-        words = ops::cli::resolve_alias(words);
-    }
-    let mut verbs = words[1..].iter().filter(|word| !word.to_string_lossy().starts_with('-'));
-    let Some(today) = verbs.try_fold(program, |above, verb| above.find_subcommand(verb)) else {
+    let Some(today) = released.command[1..].iter().try_fold(program, |above, verb| above.find_subcommand(verb)) else {
         return vec!["is gone".to_owned()];
     };
     let mut found = Vec::new();

@@ -88,7 +88,7 @@ async fn unknown_kinds_from_a_newer_node_are_shown_by_name_alongside_known_ones(
         assert_eq!(count(&newer(&line).stdout), count(&run(&line).stdout), "{list}");
     }
 
-    let (status, known) = (newer("cluster status"), run("cluster status"));
+    let (status, known) = (newer("status"), run("status"));
     assert!(status.code == known.code && status.stdout.contains("node-1"), "{}", status.stdout);
     assert!(status.stderr.contains("`ghost`"), "{}", status.stderr);
     let refused = newer("device show dev_00000000000000000000000000 --json");

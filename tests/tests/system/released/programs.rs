@@ -294,14 +294,14 @@ async fn a_member_that_was_down_catches_up_by_snapshot_from_a_leader_of_the_othe
 }
 
 /// Commands with human-readable output, which the recorded session does not check, and read-modify-write commands.
-const COMMANDS: &str = "cluster status; member list; lot list; device list; device show DEVICE; device explain DEVICE --whole; \
-    find DEVICE; flag list --all; flag report; case list --all; operation list; policy list; scenario list; source bans; \
-    update status; code issue --count 2 --plan basic --out more.csv; code show; license list; \
+const COMMANDS: &str = "status; member list; lot list; device list; device show DEVICE; device explain DEVICE --whole; \
+    find DEVICE; flag list --all; flag report; case list --all; operation list; policy list; rule list; source bans; \
+    rollout status; code issue --count 2 --plan basic --out more.csv; code list; license list; \
     license renew LICENSE --days 30 --reason paid; license suspend LICENSE --reason dispute; \
     license resume LICENSE --reason settled; license reissue LICENSE --out new.csv --reason lost; \
-    device label DEVICE BOX-1; update group lab --add DEVICE; source ban home.shop-1 --for 1h --reason noise; \
+    device label DEVICE BOX-1; rollout group lab --add DEVICE; source ban home.shop-1 --for 1h --reason noise; \
     source unban home.shop-1 --reason quiet; policy adopt policies.toml --yes --reason same; \
-    scenario remove replay --yes --reason unwanted; operation trip-breaker --reason doubts; \
+    rule remove replay --yes --reason unwanted; operation trip-breaker --reason doubts; \
     operation reset-breaker --reason looked; log checkpoint";
 
 /// Checks that the CLI and agents of `clients` work with a cluster of `nodes`. Then replaces the agents with the other
@@ -361,19 +361,19 @@ async fn the_released_command_line_keeps_the_service_rules_when_it_changes_other
     let released = released().expect("MUSTER_RELEASED is set");
     let cluster = Cluster::start(&tests::programs()).await;
     let service_rules = |cluster: &Cluster| {
-        let text = cluster.run(&tests::muster(), "scenario show");
+        let text = cluster.run(&tests::muster(), "rule show");
         let set = projector::scenario::ScenarioSet::read(&text).unwrap();
         set.iter().filter(|one| one.needs_level_12()).cloned().collect::<Vec<_>>()
     };
     let before = service_rules(&cluster);
     assert!(!before.is_empty());
-    cluster.run(&released.muster, "scenario remove replay --yes --reason test");
+    cluster.run(&released.muster, "rule remove replay --yes --reason test");
     assert!(service_rules(&cluster) == before);
 
     // A release adopts its own version of each rule that it ships.
     let shipped = service_rules(&Cluster::start(&released).await);
     let expected = before.iter().map(|rule| shipped.iter().find(|own| own.name == rule.name).unwrap_or(rule));
-    cluster.run(&released.muster, "scenario adopt --shipped --yes --reason test");
+    cluster.run(&released.muster, "rule adopt --shipped --yes --reason test");
     assert!(service_rules(&cluster).iter().eq(expected));
 }
 

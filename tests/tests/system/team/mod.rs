@@ -33,9 +33,10 @@ fn access(cluster: &LocalCluster, words: &str) -> Value {
     muster_json(context.parent().unwrap(), &line.split(' ').collect::<Vec<_>>())
 }
 
-/// The names in `muster access changes`, the latest first.
+/// The names in `muster audit`, the latest first.
 fn authors(cluster: &LocalCluster, filter: &str) -> Vec<String> {
-    let listed = access(cluster, &format!("changes {filter}"));
+    let line = format!("audit {filter} --context context.json");
+    let listed = muster_json(cluster.nodes.files.context.parent().unwrap(), &Vec::from_iter(line.split(' ')));
     let changes = listed.as_array().unwrap_or_else(|| panic!("{listed}"));
     changes.iter().map(|change| change["name"].as_str().unwrap().to_owned()).collect()
 }

@@ -32,7 +32,7 @@ async fn quorum_loss_is_reported_for_a_lost_quorum_and_not_for_a_wrong_context()
     Context { apis: right.apis[..1].to_vec(), ..right.clone() }.save(&one).unwrap();
     let mut observer = Observer::of(&cluster).await;
     observer.sees_all_clear().await;
-    let ran = crate::support::muster(dir.path(), &["cluster", "status", "--context", one.to_str().unwrap()]);
+    let ran = crate::support::muster(dir.path(), &["status", "--context", one.to_str().unwrap()]);
     assert!(ran.code == 3 && ran.stderr.contains(TOO_FEW_ANSWER.code), "{}{}", ran.stdout, ran.stderr);
 
     assert_eq!(observer.run(&["operation", "trip-breaker", "--reason", "doubts"]).0, 0);

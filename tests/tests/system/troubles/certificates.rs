@@ -36,7 +36,7 @@ async fn each_certificate_is_reported_a_month_and_a_week_before_expiry_until_it_
     let run = |words: &str| muster_json(dir, &words.split(' ').collect::<Vec<_>>());
     let [nats, peers, api] = crate::support::ports_of_a_small_cluster();
     let made = run(&format!(
-        "cluster init --dir . --nodes 1 --gate --nats-host 127.0.0.1:{nats} --peers-port {peers} --api-port {api}"
+        "cluster init --dir . --nodes 1 --auth-callout --nats-host 127.0.0.1:{nats} --peers-port {peers} --api-port {api}"
     ));
     let config = std::fs::read_to_string(dir.join("nodes/1/node.toml")).unwrap();
     let config = config.replacen("[api]\n", "[api]\nclient_authority = \"../../ca.pem\"\n", 1);
@@ -59,7 +59,7 @@ async fn each_certificate_is_reported_a_month_and_a_week_before_expiry_until_it_
     observer.sees(&CERTIFICATE_ENDS_SOON, &[1], 0).await;
 
     let as_operator = |name: &str, until: &str| {
-        run(&format!("cluster enrol --dir . --name {name} --role viewer --until {until} --out {name}"));
+        run(&format!("token certificate --dir . --name {name} --role viewer --until {until} --out {name}"));
         let ran = muster(dir, &["device", "list", "--context", &format!("{name}/context.json")]);
         assert_eq!(ran.code, 0, "{}", ran.stderr);
         ran.stderr
@@ -83,9 +83,9 @@ async fn each_certificate_is_reported_a_month_and_a_week_before_expiry_until_it_
         assert!(part.is_some_and(is_right), "{certificate}: {status}");
     }
 
-    run("cluster backup --config nodes/1/node.toml --to backups");
+    run("backup create --config nodes/1/node.toml --to backups");
     let restore_names_the_ca = || {
-        let preview = run("cluster restore --dry-run --config nodes/1/node.toml --from backups");
+        let preview = run("backup restore --dry-run --config nodes/1/node.toml --from backups");
         preview["notes"].to_string().contains("/ca.pem")
     };
     assert!(restore_names_the_ca());

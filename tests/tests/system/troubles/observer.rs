@@ -1,4 +1,4 @@
-//! Checks every monitoring interface: `cluster status`, `top`, the console, `node health`, node logs, metrics and
+//! Checks every monitoring interface: `status`, `status --watch`, the console, `node health`, node logs, metrics and
 //! alerts.
 
 use super::rules::firing;
@@ -67,7 +67,7 @@ impl Observer {
         response.text().await.unwrap()
     }
 
-    /// Waits until every interface shows the health issue: `nodes` report it, and `cluster status` exits with
+    /// Waits until every interface shows the health issue: `nodes` report it, and `status` exits with
     /// `exit_code`. Returns that command's output.
     pub async fn sees(&mut self, trouble: &'static HealthIssue, nodes: &[NodeId], exit_code: i32) -> String {
         self.seen.push(trouble);
@@ -99,13 +99,13 @@ impl Observer {
             .await;
         }
         let mut status = String::new();
-        until("cluster status", async || {
+        until("status", async || {
             let code;
-            (code, status) = self.run(&["cluster", "status"]);
+            (code, status) = self.run(&["status"]);
             names(trouble, &status).and(check(code == exit_code, &format!("exit code {code}: {status}")))
         })
         .await;
-        until("top", async || names(trouble, &self.run(&["top", "--json"]).1)).await;
+        until("status --watch", async || names(trouble, &self.run(&["status", "--watch", "--json"]).1)).await;
         until("the console", async || {
             // The console shows commands as code, and capitalizes the first letter of a sentence. Where its own pages resolve
             // the issue, it links to them instead.
@@ -143,8 +143,8 @@ impl Observer {
             check(named.all(|trouble| OF_THE_MACHINE.contains(trouble)), text)
         };
         let succeeds = |(code, text): (i32, String)| check(code == 0, &text).and(is_clear(&text));
-        until("cluster status", async || succeeds(self.run(&["cluster", "status"]))).await;
-        until("top", async || succeeds(self.run(&["top", "--json"]))).await;
+        until("status", async || succeeds(self.run(&["status"]))).await;
+        until("status --watch", async || succeeds(self.run(&["status", "--watch", "--json"]))).await;
         until("the console", async || {
             let screen = self.first_screen().await;
             check(screen.contains("Heartbeats per second"), &screen).and(is_clear(&screen))

@@ -27,7 +27,7 @@ use zeroize::Zeroizing;
 #[derive(Args)]
 pub(crate) struct ReplaceArguments {
     /// Exact order reference
-    #[arg(long = "order", alias = "reference", value_name = "TEXT")]
+    #[arg(long = "order", value_name = "TEXT")]
     reference: String,
     /// ID (lic_…) of the code to replace if several are unused, as shown by `muster code list --order`
     #[arg(long, value_name = "LICENSE")]
@@ -73,19 +73,11 @@ pub(super) async fn void(global: &Global, sale: VoidSale, consent: Consent) -> R
     sold.retain(|code| sale.reseller.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&code.reseller)));
     let count = |fate, noun| counted(sold.iter().filter(|code| code.fate == fate).count(), noun);
     let (codes, licenses) = (count(CodeFate::Unused, "unused code"), count(CodeFate::Used, "license"));
-    let ended = match sale.use_ledger {
-        true => "the licenses that have no other payments",
-        false => "the licenses, even those that were renewed (--order keeps them)",
-    };
-    consent
-        .ask(global, &format!("{reference} has {codes} and {licenses}. Void the codes, and end {ended}?"))?;
-    if sale.use_ledger {
-        ask_if_warned(api.post(endpoints::VOID_SALE, &sale)).await?;
-    }
+    let question = "Void the codes, and end the licenses that have no other payments?";
+    consent.ask(global, &format!("{reference} has {codes} and {licenses}. {question}"))?;
+    ask_if_warned(api.post(endpoints::VOID_SALE, &sale)).await?;
     let done = api.post(endpoints::VOID_SALE, &sale).await?;
     pages::warn(done.warning.as_deref());
-    let advice = "to keep a license's renewals, reverse this with `muster license undo`, and use --order";
-    pages::warn((done.warning.is_some() && done.licenses > 0 && !sale.use_ledger).then_some(advice));
     global.print(&done, |done| {
         let mut what =
             format!("{} void, {} ended", counted(done.codes, "code"), counted(done.licenses, "license"));

@@ -38,7 +38,7 @@ pub(crate) struct SimulateArguments {
     #[arg(long, value_name = "N", default_value_t = ops_simulation::TERMINALS as u32, value_parser = clap::value_parser!(u32).range(20..=100_000))]
     terminals: u32,
     /// Rules to use: a file or a directory [default: the shipped rules]
-    #[arg(long = "rules", alias = "scenarios", value_name = "PATH")]
+    #[arg(long = "rules", value_name = "PATH")]
     scenarios: Option<PathBuf>,
     /// Policies to use [default: the shipped policies]
     #[arg(long, value_name = "FILE")]

@@ -50,7 +50,7 @@ pub(crate) struct TimedOrderArguments {
     #[command(flatten)]
     order: OrderArguments,
     /// Expire the command after this many seconds, or after a duration such as 2h or 3d [default: never]
-    #[arg(long = "for", alias = "for-seconds", value_name = "DURATION", value_parser = durations::span(Unit::Seconds))]
+    #[arg(long = "for", value_name = "DURATION", value_parser = durations::span(Unit::Seconds))]
     for_seconds: Option<u64>,
 }
 

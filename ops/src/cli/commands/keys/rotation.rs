@@ -35,8 +35,6 @@ pub(crate) enum Purpose {
     Import,
     /// Tickets, NATS auth callout, gateway passwords and access tokens
     Ticket,
-    #[value(hide = true, aliases = ["license", "checkpoint"])]
-    Activation,
 }
 
 #[derive(Args)]
@@ -53,8 +51,8 @@ pub(crate) struct RotateArguments {
     all: bool,
     /// Do not check whether the nodes and authorizers are ready for this step. Those that are not may refuse
     /// terminals
-    #[arg(long = "force", alias = "danger-unasked")]
-    danger_unasked: bool,
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Args)]
@@ -93,17 +91,17 @@ pub(crate) struct RetireArguments {
     key: Option<u32>,
     /// Retire every old key that passes its checks, and exit with status 5 if one does not. Segment keys are included
     /// only with --backups, and stolen keys that only decrypt are kept
-    #[arg(long, conflicts_with_all = ["purpose", "key", "danger_unasked"])]
+    #[arg(long, conflicts_with_all = ["purpose", "key", "force"])]
     all: bool,
     /// For a segment key: the directories of all backups that you keep. They and every node are searched for files that
     /// need the key
-    #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with = "danger_unasked")]
+    #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with = "force")]
     backups: Vec<PathBuf>,
     /// Do not check whether the cluster still uses the key. Secrets encrypted with a removed device key are
     /// lost. Terminals whose sessions use a removed session key stay silent until they re-key, for up to an
     /// hour. Terminals that pin a removed cluster key need a trust bundle or a software update
-    #[arg(long = "force", alias = "danger-unasked")]
-    danger_unasked: bool,
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Serialize)]
@@ -123,12 +121,6 @@ impl Purpose {
             Purpose::Cluster => KeyList::Cluster,
             Purpose::Import => KeyList::Import,
             Purpose::Ticket => KeyList::Ticket,
-            Purpose::Activation => {
-                say(
-                    "muster: the activation, license and checkpoint keys rotate together, as `--purpose cluster`",
-                );
-                KeyList::Cluster
-            }
         }
     }
 }
@@ -145,7 +137,7 @@ impl RotateArguments {
 
     /// Encryption keys alone can be staged and promoted without a running cluster.
     fn asks_cluster(&self, lists: &[KeyList]) -> bool {
-        !self.danger_unasked && lists.iter().any(|list| !KeyList::WRAPPING.contains(list))
+        !self.force && lists.iter().any(|list| !KeyList::WRAPPING.contains(list))
     }
 }
 
@@ -244,7 +236,7 @@ pub(super) async fn promote(global: &Global, arguments: &RotateArguments) -> Res
     }
     if arguments.asks_cluster(&lists) {
         preconditions::promote(global, &keyring, &lists).await?;
-    } else if !arguments.danger_unasked {
+    } else if !arguments.force {
         let beside = || Api::of(&Context::load(Some(&store.store.file().with_file_name("context.json")))?);
         preconditions::promote_encryption_keys(global.api().or_else(|_| beside()), &keyring, &lists).await?;
     }
@@ -365,7 +357,7 @@ async fn remove_key(
             numbers.oldest
         )));
     }
-    if !arguments.danger_unasked {
+    if !arguments.force {
         preconditions::retire(global, keyring, list, key).await?;
     }
     Ok(())

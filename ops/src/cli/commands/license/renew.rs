@@ -25,7 +25,7 @@ pub(crate) struct RenewArguments {
     #[command(flatten)]
     end: End,
     /// Do not warn about an end date that is 25 or more years away
-    #[arg(long = "allow-distant-date", alias = "far-off")]
+    #[arg(long = "allow-distant-date")]
     far_off: bool,
     #[command(flatten)]
     signature: Signature,

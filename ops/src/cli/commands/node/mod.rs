@@ -65,6 +65,8 @@ pub(crate) enum NodeCommand {
         #[arg(long)]
         api: bool,
     },
+    // The Kubernetes manifests in use call it by its second name.
+    #[command(alias = "birth")]
     Bootstrap(bootstrap::BootstrapArguments),
     /// Print the OpenAPI 3.1 document of the operator API
     Openapi,

@@ -20,7 +20,7 @@ pub(crate) struct TokenArguments {
     #[arg(long, value_name = "ROLE", value_parser = PossibleValuesParser::new(AccessRole::ALL.map(AccessRole::as_str)))]
     role: Option<String>,
     /// Role for a personal token; can be repeated
-    #[arg(long = "user-role", aliases = ["job", "jobs"], value_name = "ROLE", value_delimiter = ',', conflicts_with = "role",
+    #[arg(long = "user-role", value_name = "ROLE", value_delimiter = ',', conflicts_with = "role",
         value_parser = PossibleValuesParser::new(Job::ALL.map(Job::as_str)))]
     job: Vec<String>,
 }

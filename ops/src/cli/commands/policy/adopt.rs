@@ -35,7 +35,7 @@ const HISTORY_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Args)]
 pub(crate) struct TestArguments {
     /// Skip the tests against history and the simulated legitimate fleet
-    #[arg(long = "skip-tests", alias = "blind")]
+    #[arg(long = "skip-tests")]
     blind: bool,
     /// Back-test from this time (7d, 2026-11-22), with no time limit [default: 30d, if a node can finish within 10
     /// seconds]

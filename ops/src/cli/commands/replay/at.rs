@@ -7,7 +7,7 @@ use crate::cli::shared::moments::moment;
 use crate::cli::shared::options::Global;
 use crate::cli::shared::time_text::when;
 use anyhow::Result;
-use clap::{Args, Subcommand};
+use clap::Args;
 use ops_replay::{Moment, Replay, Span, device_history};
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
@@ -24,17 +24,6 @@ pub(super) struct AtArguments {
     /// Show this device's session, license, flags and commands
     #[arg(long, value_name = "DEVICE")]
     device: Option<DeviceId>,
-    #[command(subcommand)]
-    subject: Option<AtSubject>,
-}
-
-#[derive(Subcommand)]
-enum AtSubject {
-    /// Show a device's session, license, flags and commands at that time
-    Device {
-        /// Device ID (dev_…)
-        device: DeviceId,
-    },
 }
 
 #[derive(Serialize)]
@@ -56,10 +45,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &AtArguments) -> Re
     replay.run_showing(arguments.moment, |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?;
     progress.end();
     warn_of_damage(&replay.compensated_damage());
-    let device = match &arguments.subject {
-        Some(AtSubject::Device { device }) => Some(detail(&replay, *device)?),
-        None => arguments.device.map(|device| detail(&replay, device)).transpose()?,
-    };
+    let device = arguments.device.map(|device| detail(&replay, device)).transpose()?;
     let digest = replay.projector().digest_with(&nodes_storage::snapshot_cores::on_all_cores).to_string();
     let skipped = replay.skipped().clone();
     let projector = replay.state();

@@ -25,7 +25,7 @@ use std::path::PathBuf;
 pub(super) struct WhatIfArguments {
     /// Rules to test: a file, a directory, or `shipped` for this version's defaults [default: with --policy, the
     /// rules adopted in the log; otherwise shipped]
-    #[arg(long = "rules", alias = "scenarios", value_name = "PATH")]
+    #[arg(long = "rules", value_name = "PATH")]
     scenarios: Option<PathBuf>,
     /// Add the rules to those adopted in the log instead of replacing them
     #[arg(long, requires = "scenarios")]

@@ -41,7 +41,7 @@ const REWORDED_SHOWN: usize = 3;
 #[command(mut_arg("reason", |reason| reason.required(false).default_value("adopted")))]
 pub(crate) struct AdoptionArguments {
     /// Skip the tests against history and the simulated legitimate fleet
-    #[arg(long = "skip-tests", alias = "blind")]
+    #[arg(long = "skip-tests")]
     blind: bool,
     /// Run the tests and show what would change, without adopting anything
     #[arg(long, conflicts_with = "blind")]

@@ -30,7 +30,7 @@ pub(crate) struct EnrolArguments {
     #[arg(long, visible_alias = "for", value_name = "TIME")]
     until: String,
     /// Do not warn if the expiration date is 25 or more years away
-    #[arg(long = "allow-distant-date", alias = "far-off")]
+    #[arg(long = "allow-distant-date")]
     far_off: bool,
     /// Directory for `operator.pem`, `operator.key`, `ca.pem` and `context.json`; existing certificates are
     /// renamed to `.old`

@@ -7,7 +7,7 @@ use projector::view::FlagSubject;
 /// How long a person takes to react.
 const REACTION_SECONDS: u32 = MINUTE;
 
-/// Releases the steps that the circuit breaker paused for one attack, as `muster operation release` does.
+/// Releases the steps that the circuit breaker paused for one attack, as `muster approval approve` does.
 #[derive(Default)]
 pub(super) struct Operator {
     held_since: Option<u32>,
