@@ -42,7 +42,7 @@ pub use history::frozen::{FrozenState, RegionTerminals, WrappedCounts};
 pub use history::invariants;
 pub use history::snapshot::{LEVEL_BYTES as SNAPSHOT_LEVEL_BYTES, SnapshotError, snapshot_level};
 pub use parallel::{DoAll, Work};
-pub use rules::field_names::with_released_names;
+pub use rules::field_names::{standard_name, with_released_names, with_standard_names};
 pub use rules::file::RuleError;
 pub use rules::{policy, released, settings, signal};
 pub use state::bans::Ban;

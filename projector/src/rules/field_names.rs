@@ -14,17 +14,34 @@ const NAMES: [(&str, &str); 6] = [
 ];
 
 /// The name of a field in messages.
-pub(super) fn standard_name(field: &str) -> &str {
+#[must_use]
+pub fn standard_name(field: &str) -> &str {
     NAMES.into_iter().find(|(_, released)| *released == field).map_or(field, |(standard, _)| standard)
 }
 
-/// Renames the fields, and keeps comments and line numbers. Invalid TOML is returned unchanged.
+/// The text of a file as the log stores it.
 #[must_use]
 pub fn with_released_names(text: &str) -> String {
+    rename(text, &NAMES)
+}
+
+/// A text from the log as users read and edit it.
+#[must_use]
+pub fn with_standard_names(text: &str) -> String {
+    let text = rename(text, &NAMES.map(|(standard, released)| (released, standard)));
+    // `Scenario::text` writes these headers. The parser accepts both nouns.
+    let header = |line: &str| line.strip_prefix("[scenario.").map(|name| format!("[rule.{name}"));
+    text.split_inclusive('\n').map(|line| header(line).unwrap_or_else(|| line.to_owned())).collect()
+}
+
+type Renaming = (&'static str, &'static str);
+
+/// Renames the fields, and keeps comments and line numbers. Invalid TOML is returned unchanged.
+fn rename(text: &str, names: &[Renaming]) -> String {
     let mut renamed = Vec::new();
     if let Ok(document) = DeTable::parse(text) {
         let nouns = document.get_ref().values().filter_map(|noun| noun.get_ref().as_table());
-        nouns.flat_map(DeTable::values).for_each(|rule| collect(text, rule.get_ref(), &mut renamed));
+        nouns.flat_map(DeTable::values).for_each(|rule| collect(text, names, rule.get_ref(), &mut renamed));
     }
     renamed.sort_by_key(|(span, _)| span.start);
     renamed.dedup();
@@ -33,24 +50,24 @@ pub fn with_released_names(text: &str) -> String {
     text
 }
 
-fn collect(text: &str, table: &DeValue<'_>, renamed: &mut Vec<(Range<usize>, &'static str)>) {
+fn collect(text: &str, names: &[Renaming], table: &DeValue<'_>, renamed: &mut Vec<(Range<usize>, &'static str)>) {
     for (key, value) in table.as_table().into_iter().flatten() {
-        let names = NAMES.into_iter().find(|(standard, _)| key.get_ref() == standard);
-        renamed.extend(names.map(|(_, released)| (key.span(), released)));
+        let renaming = names.iter().copied().find(|(from, _)| key.get_ref() == from);
+        renamed.extend(renaming.map(|(_, to)| (key.span(), to)));
         if key.get_ref() == "when" {
-            collect(text, value.get_ref(), renamed);
+            collect(text, names, value.get_ref(), renamed);
         }
         for item in value.get_ref().as_array().into_iter().flatten().filter(|it| it.get_ref().is_table()) {
             // Each header `[[policy.NAME.steps]]` repeats the key.
             let header =
                 text.get(item.span()).filter(|it| it.starts_with("[[")).and_then(|it| it.split("]]").next());
-            if let Some(((standard, released), header)) = names.zip(header)
-                && let Some(start) = header.rfind(standard).map(|at| item.span().start + at)
+            if let Some(((from, to), header)) = renaming.zip(header)
+                && let Some(start) = header.rfind(from).map(|at| item.span().start + at)
                 && !key.span().contains(&start)
             {
-                renamed.push((start..start + standard.len(), released));
+                renamed.push((start..start + from.len(), to));
             }
-            collect(text, item.get_ref(), renamed);
+            collect(text, names, item.get_ref(), renamed);
         }
     }
 }
@@ -78,6 +95,22 @@ mod tests {
             ("[policy.a]\nsteps = [", "[policy.a]\nsteps = ["),
         ] {
             assert_eq!(with_released_names(text), expected);
+            assert_eq!(with_standard_names(expected), text.replace('"', ""));
         }
+    }
+
+    #[test]
+    fn the_defaults_are_shown_with_standard_names_and_read_back_unchanged() {
+        let rules = crate::scenario::shipped();
+        let shown = [rules.text().as_str(), crate::policy::SHIPPED].map(with_standard_names);
+        let files = crate::scenario::SHIPPED.iter().flat_map(|file| [file.text, file.cases]);
+        for text in shown.iter().map(String::as_str).chain(files) {
+            let words = Vec::from_iter(text.split_whitespace());
+            let is_released = |word: &str| NAMES.iter().any(|(_, released)| word == *released);
+            assert!(!words.array_windows().any(|[key, sign]| is_released(key) && *sign == "="), "{text}");
+            assert!(!text.contains("[scenario."), "{text}");
+        }
+        assert!(crate::scenario::ScenarioSet::read_adopted(&with_released_names(&shown[0])).unwrap() == rules);
+        assert_eq!(with_released_names(&shown[1]), crate::policy::SHIPPED);
     }
 }

@@ -55,7 +55,7 @@ fn each_documented_rule_detects_its_fraud_and_no_rule_flags_the_legitimate_count
 }
 
 fn check_examples(rules: &str, cases: &str) {
-    let documented = ScenarioSet::read(rules).unwrap();
+    let documented = ScenarioSet::read(&projector::with_released_names(rules)).unwrap();
     let all = shipped().with(&documented);
     let (mut raised, mut honest) = (BTreeSet::new(), 0);
     for case in cases::read(cases).unwrap() {
@@ -81,5 +81,5 @@ fn each_known_miss_is_missed_by_all_stable_scenarios_and_is_documented() {
 }
 
 pub(crate) fn with_noisy_examples() -> ScenarioSet {
-    shipped().with(&ScenarioSet::read(include_str!("../../../docs/examples/rules/noisy.toml")).unwrap())
+    shipped().with(&ScenarioSet::read(&projector::with_released_names(include_str!("../../../docs/examples/rules/noisy.toml"))).unwrap())
 }

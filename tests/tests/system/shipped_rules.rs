@@ -126,7 +126,7 @@ async fn the_cluster_of_each_release_gets_the_current_rules_and_keeps_its_own_po
         let shown = crate::support::muster(dir.path(), &["rule", "show", "--context", "context.json"]);
         nodes.stop(1).await.unwrap();
 
-        let rules = ScenarioSet::read_adopted(&shown.stdout).unwrap();
+        let rules = ScenarioSet::read_adopted(&projector::with_released_names(&shown.stdout)).unwrap();
         assert!(
             rules == added.with(&shipped()),
             "{} has other rules: {:?}",

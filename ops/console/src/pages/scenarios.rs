@@ -138,7 +138,7 @@ fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Optio
             }
             details.panel.edit {
                 summary { "Currently active rules" }
-                textarea readonly rows="22" aria-label="Currently active rules" { (newer.text) }
+                textarea readonly rows="22" aria-label="Currently active rules" { (projector::with_standard_names(&newer.text)) }
             }
         }
         @if let Some(honest_fleet) = draft.and_then(|draft| draft.honest_fleet.as_ref()) { (honest_fleet) }
@@ -156,7 +156,7 @@ fn screen(forms: &Forms, known: &ScenariosInForce, charts: &Charts, draft: Optio
             form method="post" action="/scenarios" {
                 input type="hidden" name="since" value=(adopted_at(known));
                 label { "Rules (scenarios) in TOML. A rule that you remove here is deactivated."
-                    textarea name="text" rows="22" spellcheck="false" maxlength="65536" { (text.unwrap_or_default()) }
+                    textarea name="text" rows="22" spellcheck="false" maxlength="65536" { (projector::with_standard_names(text.unwrap_or_default())) }
                 }
                 button { "Test against the log" }
                 p.quiet { "The rules are also tested against a simulated fleet of legitimate terminals. Testing changes nothing." }

@@ -84,7 +84,7 @@ async fn show(global: &Global, name: Option<&str>, shipped: bool) -> Result<()> 
         policies.adopted.map(|adopted| adopted.text).ok_or_else(|| coded(CHECK_FAILED, nothing))?
     };
     let Some(name) = name else {
-        return global.print(&PolicyText { text }, |policies| policies.text.trim_end().to_owned());
+        return global.print(&PolicyText { text }, |policies| projector::with_standard_names(policies.text.trim_end()));
     };
     let policies = policy::read(&text).map_err(usage)?;
     let names = policies.iter().map(|policy| policy.name.as_str()).collect::<Vec<_>>().join(", ");

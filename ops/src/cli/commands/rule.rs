@@ -200,7 +200,7 @@ async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Res
         if wanted.is_empty() {
             return "no rules are adopted; `muster rule adopt --shipped` adopts the defaults".into();
         }
-        wanted.iter().map(|scenario| scenario.text()).collect::<Vec<_>>().join("\n")
+        projector::with_standard_names(&Vec::from_iter(wanted.iter().map(|rule| rule.text())).join("\n"))
     })
 }
 

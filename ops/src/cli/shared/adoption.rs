@@ -129,7 +129,7 @@ fn field_changes(was: &Fields, now: &Fields) -> Vec<FieldChange> {
 impl std::fmt::Display for FieldChange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let word = |value: &Option<String>| value.clone().unwrap_or_else(|| "none".to_owned());
-        write!(f, "{} {} → {}", self.field, word(&self.was), word(&self.now))
+        write!(f, "{} {} → {}", projector::standard_name(&self.field), word(&self.was), word(&self.now))
     }
 }
 

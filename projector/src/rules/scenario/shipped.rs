@@ -1,6 +1,7 @@
 //! The scenarios that come with muster, each file with its test cases.
 
 use super::ScenarioSet;
+use crate::rules::field_names::with_released_names;
 
 /// One file of scenarios.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +45,7 @@ shipped! {
 #[must_use]
 #[allow(clippy::expect_used, reason = "constant files, which a test reads")]
 pub fn shipped() -> ScenarioSet {
-    let files: Vec<_> = SHIPPED.iter().map(|file| (file.name, file.text)).collect();
+    let texts = Vec::from_iter(SHIPPED.iter().map(|file| (file.name, with_released_names(file.text))));
+    let files = Vec::from_iter(texts.iter().map(|(name, text)| (*name, text.as_str())));
     ScenarioSet::read_checked(&files, false, |_| None).expect("the shipped files are sound")
 }

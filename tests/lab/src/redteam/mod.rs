@@ -84,7 +84,7 @@ pub async fn run(attacks: &[&'static Attack], plan: &ClusterPlan, say: &dyn Fn(&
 
 /// The shipped rules, and the experimental examples that some attacks need.
 fn rules() -> Result<ScenarioSet> {
-    let examples = ScenarioSet::read_adopted(include_str!("../../../../docs/examples/rules/noisy.toml"));
+    let examples = ScenarioSet::read_adopted(&projector::with_released_names(include_str!("../../../../docs/examples/rules/noisy.toml")));
     Ok(shipped().with(&examples.map_err(|error| anyhow::anyhow!("{error}"))?))
 }
 

@@ -70,7 +70,7 @@ until curl -fs http://AUTHORIZER/health/ready && curl -fs http://SITE/public/; d
 const REMOVE_SERVICE_RULES: &str = r#"
 muster policy show | sed '/^\[policy.service-/,/^$/d' >old-policies.toml
 muster policy adopt old-policies.toml --reason test --skip-tests --yes
-muster rule remove $(muster rule show | sed -n 's/^\[scenario.\(service-[a-z-]*\)\]$/\1/p') --reason test --yes
+muster rule remove $(muster rule show | sed -n 's/^\[rule.\(service-[a-z-]*\)\]$/\1/p') --reason test --yes
 "#;
 const LIST_SERVICE_RULES: &str =
     r"{ muster rule show; muster policy show; } | grep '^\[[a-z]*\.service-' || true";

@@ -110,7 +110,7 @@ fn a_preview_is_shown_again(kim: &Operator, lee: &Operator) {
         lee.json(&hers);
     });
     let in_force = kim.run("rule show").stdout;
-    assert!(in_force.contains("[scenario.hers]") && !in_force.contains("[scenario.old]"), "{in_force}");
+    assert!(in_force.contains("[rule.hers]") && !in_force.contains("[rule.old]"), "{in_force}");
 }
 
 /// Runs a command in a pseudo-terminal. `meanwhile` runs before the first prompt is confirmed. Returns all output.

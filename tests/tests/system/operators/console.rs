@@ -56,7 +56,7 @@ impl Browser {
     }
 
     pub(super) fn an_edit_does_not_undo_the_scenarios_of_another(&self, other: &Operator) {
-        let edited = other.run("rule show").stdout.replace("scenario.his", "scenario.edited");
+        let edited = other.run("rule show").stdout.replace("rule.his", "rule.edited");
         let form = |page: &str| {
             let since = between(page, "name=\"since\" value=\"", '"');
             let fields = [("text", edited.as_str()), ("since", since), ("reason", "tried")];
@@ -66,12 +66,12 @@ impl Browser {
         other.json(&format!("rule add {} --skip-tests", other.scenario_file("meanwhile")));
         let answer = self.send("POST", "/act/scenarios", &old);
         assert!(answer.starts_with("HTTP/1.1 307") && answer.contains("location: /scenarios"), "{answer}");
-        assert!(other.run("rule show").stdout.contains("[scenario.meanwhile]"));
+        assert!(other.run("rule show").stdout.contains("[rule.meanwhile]"));
 
         let page = self.send("POST", "/scenarios", &old);
-        assert!(page.contains("you overwrite that change") && page.contains("[scenario.edited]"), "{page}");
+        assert!(page.contains("you overwrite that change") && page.contains("[rule.edited]"), "{page}");
         assert!(page.contains("simulated legitimate terminals"), "{page}");
         self.send("POST", "/act/scenarios", &form(&page));
-        assert!(other.run("rule show").stdout.contains("[scenario.edited]"), "now the person wants it");
+        assert!(other.run("rule show").stdout.contains("[rule.edited]"), "now the person wants it");
     }
 }

@@ -362,7 +362,7 @@ async fn the_released_command_line_keeps_the_service_rules_when_it_changes_other
     let cluster = Cluster::start(&tests::programs()).await;
     let service_rules = |cluster: &Cluster| {
         let text = cluster.run(&tests::muster(), "rule show");
-        let set = projector::scenario::ScenarioSet::read(&text).unwrap();
+        let set = projector::scenario::ScenarioSet::read(&projector::with_released_names(&text)).unwrap();
         set.iter().filter(|one| one.needs_level_12()).cloned().collect::<Vec<_>>()
     };
     let before = service_rules(&cluster);

@@ -203,7 +203,7 @@ async fn shorten_zombie_rule(api: &nodes_client::Api) -> Result<()> {
     let shipped = ops_present::output::joined(projector::scenario::SHIPPED.iter().map(|file| file.text), "\n");
     let mut rules: toml::Table = toml::from_str(&shipped)?;
     let capacity = rules
-        .get_mut("scenario")
+        .get_mut("rule")
         .and_then(|rules| rules.get_mut("service-flood-continues")?.get_mut("capacity"));
     *capacity.context("the shipped rules have no zombie rule")? = (FLOOD_REPORTS - 1).into();
     let reason = format!("demo: the shipped rules, but floods are restricted after {FLOOD_REPORTS} reports");

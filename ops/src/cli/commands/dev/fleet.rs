@@ -20,7 +20,7 @@ use ops_demo::fleet::{self, FleetConnection, FleetOptions, FleetReport, Terminal
 ///
 /// Each terminal has its own keys and runs the same protocol code as `muster-agent`. A terminal is a
 /// directory with `otp.bin` and `hardware/<kind>`, as created by `muster station burn` and `muster dev`. The
-/// simulation stops after --for or on Ctrl-C, once pending requests have been answered.
+/// simulation stops after --seconds or on Ctrl-C, once pending requests have been answered.
 #[derive(Args)]
 pub(crate) struct FleetArguments {
     /// Directory that contains the terminals
@@ -127,7 +127,7 @@ async fn end_of(seconds: Option<u64>) {
     let interrupted = async {
         match ops_present::stop::asked() {
             Ok(stop) => stop.await,
-            // Without a signal handler, only `--for` stops the fleet.
+            // Without a signal handler, only `--seconds` stops the fleet.
             Err(_) => std::future::pending().await,
         }
     };

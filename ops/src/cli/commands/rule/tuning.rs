@@ -6,7 +6,7 @@ use projector::scenario::{Scenario, ScenarioSet, shipped};
 /// The rules that releases up to 0.3.0 shipped, and that are now examples.
 #[allow(clippy::expect_used, reason = "a test reads this constant text")]
 pub(super) fn former_defaults() -> ScenarioSet {
-    ScenarioSet::read_adopted(include_str!("../../../../../docs/examples/rules/noisy.toml"))
+    ScenarioSet::read_adopted(&projector::with_released_names(include_str!("../../../../../docs/examples/rules/noisy.toml")))
         .expect("the examples are valid")
 }
 
