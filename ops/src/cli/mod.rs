@@ -20,10 +20,10 @@ use commands::{
     device, find, flag, keys, license, log, lot, manifest, manual, member, node, operation, plan, policy,
     replay, retention, rollout, rule, source, station, status, token, webhook,
 };
-use ops_present::output::name_of;
 use nodes_client::exit;
 use nodes_client::stderr::say;
 use nodes_client::unknown_kinds::AnyRefusal;
+use ops_present::output::name_of;
 use shared::answer::fields;
 use shared::confirmation;
 use shared::options::Global;

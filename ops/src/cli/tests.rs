@@ -101,8 +101,19 @@ fn suggested_in(path: &Path) -> Vec<String> {
 #[test]
 fn messages_suggest_commands_and_flags_by_their_current_names() {
     let root = command();
-    let crates =
-        ["authorizer", "nodes", "nodes/api", "nodes/client", "nodes/storage", "ops", "ops/console", "ops/install", "ops/present", "ops/replay", "projector"];
+    let crates = [
+        "authorizer",
+        "nodes",
+        "nodes/api",
+        "nodes/client",
+        "nodes/storage",
+        "ops",
+        "ops/console",
+        "ops/install",
+        "ops/present",
+        "ops/replay",
+        "projector",
+    ];
     let mut lines = crates.map(|name| suggested_in(&Path::new("..").join(name).join("src"))).concat();
     assert!(lines.len() > 300, "{}", lines.len());
     lines.retain(|line| !is_current(&root, line));

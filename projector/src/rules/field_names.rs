@@ -50,7 +50,12 @@ fn rename(text: &str, names: &[Renaming]) -> String {
     text
 }
 
-fn collect(text: &str, names: &[Renaming], table: &DeValue<'_>, renamed: &mut Vec<(Range<usize>, &'static str)>) {
+fn collect(
+    text: &str,
+    names: &[Renaming],
+    table: &DeValue<'_>,
+    renamed: &mut Vec<(Range<usize>, &'static str)>,
+) {
     for (key, value) in table.as_table().into_iter().flatten() {
         let renaming = names.iter().copied().find(|(from, _)| key.get_ref() == from);
         renamed.extend(renaming.map(|(_, to)| (key.span(), to)));
@@ -110,7 +115,9 @@ mod tests {
             assert!(!words.array_windows().any(|[key, sign]| is_released(key) && *sign == "="), "{text}");
             assert!(!text.contains("[scenario."), "{text}");
         }
-        assert!(crate::scenario::ScenarioSet::read_adopted(&with_released_names(&shown[0])).unwrap() == rules);
+        assert!(
+            crate::scenario::ScenarioSet::read_adopted(&with_released_names(&shown[0])).unwrap() == rules
+        );
         assert_eq!(with_released_names(&shown[1]), crate::policy::SHIPPED);
     }
 }

@@ -307,8 +307,12 @@ fn an_invalid_comparison_is_rejected_with_its_line() {
 
 #[test]
 fn a_reader_of_level_10_keeps_or_removes_each_rule_by_its_name() {
-    let all =
-        shipped().with(&ScenarioSet::read(&projector::with_released_names(include_str!("../../../docs/examples/rules/rules.toml"))).unwrap());
+    let all = shipped().with(
+        &ScenarioSet::read(&projector::with_released_names(include_str!(
+            "../../../docs/examples/rules/rules.toml"
+        )))
+        .unwrap(),
+    );
     // A larger set has too many placeholders for such a reader.
     let all = all
         .without(&Vec::from_iter(all.iter().filter(|it| it.has_own_flags).skip(5).map(|it| it.name.clone())));

@@ -81,5 +81,10 @@ fn each_known_miss_is_missed_by_all_stable_scenarios_and_is_documented() {
 }
 
 pub(crate) fn with_noisy_examples() -> ScenarioSet {
-    shipped().with(&ScenarioSet::read(&projector::with_released_names(include_str!("../../../docs/examples/rules/noisy.toml"))).unwrap())
+    shipped().with(
+        &ScenarioSet::read(&projector::with_released_names(include_str!(
+            "../../../docs/examples/rules/noisy.toml"
+        )))
+        .unwrap(),
+    )
 }

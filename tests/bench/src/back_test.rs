@@ -5,13 +5,13 @@
 
 use super::goals::{self, Goal, at_most};
 use super::table::{Row, markdown};
-use tests_lab::generated::cluster::{answer, make_log};
 use anyhow::{Result, ensure};
 use serde::Serialize;
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
+use tests_lab::generated::cluster::{answer, make_log};
 
 /// The goals are for this many days.
 const GOAL_DAYS: f64 = 7.0;

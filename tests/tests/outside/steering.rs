@@ -3,13 +3,13 @@
 
 use crate::browser::Browser;
 use crate::console::{console_of, picture};
+use ops_demo::agents::AgentHome;
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use ops_demo::agents::AgentHome;
 use testkit::http::serve_file;
 
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -70,8 +70,10 @@ async fn until_it_runs(folder: &Path, firmware: u32) {
 async fn rollouts_challenges_and_scenarios_are_managed_in_the_browser_with_and_without_javascript() {
     let mut staged = tests::staged(3).await;
     let dir = staged.dir.path().to_owned();
-    let key =
-        muster(&dir, &["keys", "create", "--update-key", "--dir", "updates"])["public_key"].as_str().unwrap().to_owned();
+    let key = muster(&dir, &["keys", "create", "--update-key", "--dir", "updates"])["public_key"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     let mut folders = Vec::new();
     for (home, running) in &mut staged.stage.agents {
         running.stop().await.unwrap();

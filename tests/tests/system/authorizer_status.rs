@@ -4,12 +4,12 @@ use crate::support::muster;
 use crate::troubles::observer::Observer;
 use nodes_api::AuthorizerView;
 use nodes_client::context::Context;
-use serde_json::{Value, json};
-use std::time::Duration;
 use ops_demo::cluster::members::DevCluster;
 use ops_demo::cluster::{LocalCluster, LocalPlan};
 use ops_demo::service::AuthorizerProcess;
 use ops_demo::wait;
+use serde_json::{Value, json};
+use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

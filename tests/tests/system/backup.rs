@@ -57,10 +57,7 @@ async fn a_backup_is_incremental_and_an_invalid_one_is_refused_with_the_cause() 
     assert!(0 < first_index && first_index <= second_index && !second.join("data/old").exists());
     std::fs::remove_dir_all(&first).unwrap();
     run(&second, "sha256sum --quiet -c SHA256SUMS");
-    muster_json(
-        dir,
-        &["backup", "restore", "--check", "--config", "nodes/1/node.toml", "--from", "backups"],
-    );
+    muster_json(dir, &["backup", "restore", "--check", "--config", "nodes/1/node.toml", "--from", "backups"]);
     assert_refused(dir, "backup create --config nodes/1/node.toml --to nodes/1/data/b", 2, "is inside");
 
     let restore = |from: &str| format!("backup restore --config nodes/1/node.toml --from {from}");

@@ -77,10 +77,8 @@ fn a_killed_development_cluster_leaves_no_process_behind() {
 #[test]
 fn commands_keep_using_the_first_development_cluster_when_a_second_starts_in_the_same_folder() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = || {
-        crate::support::muster_json(dir.path(), &["status"])["nodes"][0]["status"]["cluster"]
-            .clone()
-    };
+    let cluster =
+        || crate::support::muster_json(dir.path(), &["status"])["nodes"][0]["status"]["cluster"].clone();
     let mut first = up_by(dir.path(), &["--nodes", "1"]);
     let of_first = cluster();
     let issues = crate::support::muster_json(dir.path(), &["status"])["troubles"].to_string();

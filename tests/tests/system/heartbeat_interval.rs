@@ -11,8 +11,7 @@ async fn a_long_interval_is_reported_and_a_lease_that_cannot_be_renewed_is_refus
         let arguments: Vec<_> = line.split(' ').chain(["--context", &context]).collect();
         muster(staged.dir.path(), &arguments)
     };
-    let shows =
-        |interval: &str| run("status").stdout.contains(&format!("heartbeat interval: {interval}\n"));
+    let shows = |interval: &str| run("status").stdout.contains(&format!("heartbeat interval: {interval}\n"));
 
     let dry_run = run("cluster set-heartbeat 2h --reason test --dry-run");
     assert!(dry_run.code == 0 && dry_run.stdout.contains("nothing was changed"), "{}", dry_run.stderr);

@@ -1,7 +1,6 @@
 //! Tests that the passwords of nodes and NATS users are sent over TLS, starting with the guide's first command.
 
 use crate::support::{muster, muster_json};
-use ops_install::cluster::certificates::Authority;
 use edge_agent::machine::Settings;
 use events::identity::fingerprint::ComponentPolicy;
 use events::identity::key::FactoryKey;
@@ -12,6 +11,9 @@ use events::vocabulary::shared::ComponentKind;
 use nodes::bus::{Bus, BusHealth, NatsBus, NatsOptions};
 use nodes::config::NodeConfig;
 use nodes::supervisor::Supervisor;
+use ops_demo::fleet::{FleetConnection, FleetOptions};
+use ops_demo::{children, ports};
+use ops_install::cluster::certificates::Authority;
 use platform::entropy::{EntropyRng, OsEntropy};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -19,8 +21,6 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-use ops_demo::fleet::{FleetConnection, FleetOptions};
-use ops_demo::{children, ports};
 use tests::wait::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -1,9 +1,9 @@
 //! A node that is told to stop while it still starts.
 
 use crate::support::{muster, muster_json};
+use ops_demo::{children, ports};
 use std::process::Command;
 use std::time::Duration;
-use ops_demo::{children, ports};
 use tests::wait::until;
 
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -2,14 +2,14 @@
 //! licenses are managed after redemption.
 
 use crate::support::{CommandOutput, muster, muster_json};
+use ops_demo::cluster::sales::import;
+use ops_demo::factory::burn_lot;
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
-use ops_demo::cluster::sales::import;
-use ops_demo::factory::burn_lot;
 
 /// The command line at this cluster.
 struct CommandLine<'a> {
@@ -175,10 +175,10 @@ async fn a_terminal_stops_when_its_license_is_cancelled_or_its_order_voided_and_
 
     let renewed = sold[1]["license"].as_str().unwrap();
     desk.license(&["pay", renewed, "--reference", "invoice", "--credit", "30d"]);
-        assert_eq!(desk.done(&["code", "void", "--order", "order 9", "--reason", "refund"])["licenses"], 0);
-        let statement = desk.done(&["license", "statement", renewed]);
-        assert_eq!(statement["payments"][0]["refunded"], true);
-        assert_eq!(statement["term"]["status"], "active");
+    assert_eq!(desk.done(&["code", "void", "--order", "order 9", "--reason", "refund"])["licenses"], 0);
+    let statement = desk.done(&["license", "statement", renewed]);
+    assert_eq!(statement["payments"][0]["refunded"], true);
+    assert_eq!(statement["term"]["status"], "active");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -194,7 +194,8 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
         first["expires"].as_u64().unwrap(),
     );
     let change = |verb, flags: &[&str]| desk.license(&[&[verb, id], flags].concat())["license"].take();
-    let days = |license: Value| (license["expires"].as_u64().unwrap() - paid) / ops_present::times::DAY_MILLIS;
+    let days =
+        |license: Value| (license["expires"].as_u64().unwrap() - paid) / ops_present::times::DAY_MILLIS;
 
     let last_day = &events::time::Timestamp::from_millis(paid).to_string()[..10];
     assert_eq!(change("cancel", &["--on", last_day])["expires"], paid);

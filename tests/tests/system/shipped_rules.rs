@@ -1,6 +1,5 @@
 //! After an upgrade, the shipped rules and policies that nobody has edited follow the release.
 
-use ops_replay::{Moment, Replay, open_logs, read_keyring};
 use events::batch::{Batch, BatchId, stamped};
 use events::ids::{ClusterId, Generation};
 use events::keyring::Keyring;
@@ -9,6 +8,8 @@ use events::vocabulary::{ClusterCreated, Event, LevelRaised, PoliciesAdopted, Sc
 use nodes::leader::founding::founding_events;
 use nodes::leader::levels::MemberLevels;
 use nodes_storage::disk::OsDisk;
+use ops_demo::cluster::processes::NodeProcesses;
+use ops_replay::{Moment, Replay, open_logs, read_keyring};
 use projector::policy::{self, Policy};
 use projector::released::Released as _;
 use projector::scenario::{Scenario, ScenarioSet, shipped};
@@ -17,7 +18,6 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use ops_demo::cluster::processes::NodeProcesses;
 
 const FOUNDER: (&str, &str) = ("muster", "shipped with this version; `muster policy adopt` replaces them");
 const OPERATOR: (&str, &str) = ("kim", "tuned");
@@ -61,7 +61,8 @@ fn copy_of(recorded: &Path) -> tempfile::TempDir {
     close(dir.path());
     let cluster = keyring_in(dir.path()).cluster;
     let authority =
-        ops_install::cluster::certificates::Authority::generate(cluster, ops_present::times::this_year()).unwrap();
+        ops_install::cluster::certificates::Authority::generate(cluster, ops_present::times::this_year())
+            .unwrap();
     let node = authority.certify_node(cluster, 1, "127.0.0.1").unwrap();
     for (name, certified) in [("ca", authority.own()), ("nodes/1/node", &node)] {
         fs::write(file(&format!("{name}.pem")), certified.certificate.as_bytes()).unwrap();

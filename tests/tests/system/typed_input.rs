@@ -200,7 +200,9 @@ fn bans(person: &Person<'_>, in_shop: &str, shop: &str) {
     );
     person.sees(&format!("source ban {name} --reason test"), 4, &[&meant]);
     person.sees(&format!("source unban {shop}y --reason test"), 0, &[&format!("did you mean `{shop}x`")]);
-    person.sees(&format!("source ban {in_shop} --reason test"), 0, &["does not stop it"]);
+    let before = person.gets("source bans");
+    person.sees(&format!("source ban {in_shop} --reason test"), 4, &["muster device restrict", shop]);
+    assert_eq!(person.gets("source bans"), before);
     let _ = person.gets(&format!("source ban {} --reason test", shop.to_uppercase()));
     let _ = person.gets(&format!("source unban {shop} --reason test"));
 }

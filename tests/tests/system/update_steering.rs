@@ -3,13 +3,13 @@
 
 use crate::support::{muster, muster_json};
 use crate::update::{RolloutCommands, prepare_terminal, serve_unless};
+use ops_demo::agents::AgentHome;
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use ops_demo::agents::AgentHome;
 use tests::wait::until;
 
 /// Installs a hook that fails while a file `full` exists next to the agent's config, and defers while `sale` exists.

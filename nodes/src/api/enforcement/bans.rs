@@ -22,6 +22,7 @@ pub(in crate::api) async fn ban(
     Write { body: ban, caller, key, .. }: Write<BanSource>,
 ) -> ApiResult<Done> {
     check(&state, &source)?;
+    state.read(|projector| ineffective_ban(projector, &source)).map_or(Ok(()), Err)?;
     let (name, reason) = author_and_reason(&caller, Some(ban.by), ban.reason)?;
     let until = ban
         .for_seconds
@@ -32,18 +33,22 @@ pub(in crate::api) async fn ban(
     Ok(Json(Done { warning, ..done }))
 }
 
+/// The ban of a device applies to its logins through NATS auth callout, so it cannot stop one that uses a NATS user.
+fn ineffective_ban(projector: &Projector, source: &SourceId) -> Option<Refused> {
+    let device = FlagSubject::Source(source.clone()).device()?;
+    let used = projector.device(projector.slot_of(&device)?)?.source()?;
+    (!used.is_gate() && used.at_gate().is_none()).then(|| {
+        Refused::conflict(
+            "ban_ineffective",
+            format!("{device} connects as the NATS user {used} and not through auth callout, so a ban would not stop it"),
+            format!("use `muster device restrict {device}`, or ban {used} with all of its terminals"),
+        )
+    })
+}
+
 /// Warns if a ban may have no effect. The ban is still stored, since a source may be banned before its first message.
 fn ban_warning(state: &ApiState, projector: &Projector, source: &SourceId) -> Option<String> {
-    let Some(unknown) = projector.unknown_source(source) else {
-        let device = FlagSubject::Source(source.clone()).device()?;
-        let used = projector.device(projector.slot_of(&device)?)?.source()?;
-        return (!used.is_gate() && used.at_gate().is_none()).then(|| {
-            format!(
-                "{device} connects through the source {used} and not through NATS auth callout, so this ban \
-                 does not stop it; use `muster device restrict`"
-            )
-        });
-    };
+    let unknown = projector.unknown_source(source)?;
     let region =
         source.region().filter(|_| source.at_gate().is_none()).and_then(|region| region.parse().ok());
     Some(match region.and_then(|region| unknown_names::region(state, projector, &region)) {

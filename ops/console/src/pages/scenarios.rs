@@ -9,21 +9,21 @@ use super::rule_titles::RuleTitles;
 use super::{Page, page};
 use crate::form::Form;
 use crate::{Console, Shared};
-use ops_present::honest_fleet::HonestFleet;
 use axum::body::Bytes;
 use axum::extract::State;
-use ops_present::output::thousands;
-use ops_present::views::scenarios::gaps;
-use ops_present::views::scenarios::{adopted_at, in_force, shown_status, steps_in_words, why_inactive};
-use ops_present::views::series::flags_of;
 use events::ids::LogIndex;
 use events::vocabulary::shared::FlagKind;
 use maud::{Markup, html};
 use nodes_api::{RefusalCode, ScenarioStanding, ScenariosInForce, TryScenarios, endpoints};
 use nodes_client::exit::refusal_of;
+use ops_present::honest_fleet::HonestFleet;
+use ops_present::output::thousands;
+use ops_present::views::scenarios::gaps;
+use ops_present::views::scenarios::{adopted_at, in_force, shown_status, steps_in_words, why_inactive};
+use ops_present::views::series::flags_of;
+use ops_simulation::Rules;
 use projector::scenario::{BackTestReport, ScenarioSet, default_title, shipped};
 use projector::view::{AllowanceView, Charts, FlagSubject};
-use ops_simulation::Rules;
 
 /// The number of days in the chart. Without adopted scenarios, flags are counted over the same time.
 const DAYS: usize = 30;

@@ -5,7 +5,6 @@
 
 use super::description::node_configs;
 use super::init::DATA_FOLDER;
-use ops_present::output::joined;
 use anyhow::{Context as _, Result};
 use events::ids::NodeId;
 use fileio::atomic_file::sync_folder_of;
@@ -17,6 +16,7 @@ use nodes_client::exit::{REFUSED, UNREACHABLE, coded, usage};
 use nodes_client::files::read_text;
 use nodes_client::stderr::say;
 use nodes_storage::bootstrap::{BIRTH_FILE, BootstrapFile};
+use ops_present::output::joined;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

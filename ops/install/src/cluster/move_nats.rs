@@ -73,11 +73,23 @@ impl NatsMove<'_> {
         Ok(MovedNats { install, terminals, absent })
     }
 
+    /// Fails unless the servers have moved from this name.
+    pub fn require_old_name(&self) -> Result<()> {
+        self.take_old_names(&mut self.open()?.1).map(drop)
+    }
+
     /// Issues certificates without the old name.
     pub fn drop_old_name(&self) -> Result<Vec<Install>> {
         let (_lock, mut regions) = self.open()?;
-        let dropped = Vec::from_iter(regions.nats_old_names.extract_if(.., |host| self.is_old(host)));
-        if dropped.is_empty() {
+        let dropped = self.take_old_names(&mut regions)?;
+        let install = self.certify(&regions, &dropped)?;
+        regions.save(self.dir)?;
+        Ok(install)
+    }
+
+    fn take_old_names(&self, regions: &mut Regions) -> Result<Vec<NatsHost>> {
+        let taken = Vec::from_iter(regions.nats_old_names.extract_if(.., |host| self.is_old(host)));
+        if taken.is_empty() {
             return Err(usage(match regions.current_hosts().any(|host| self.is_old(host)) {
                 true => format!("{} is still in use; first move it with --from and --to", self.from),
                 false => format!(
@@ -86,9 +98,7 @@ impl NatsMove<'_> {
                 ),
             }));
         }
-        let install = self.certify(&regions, &dropped)?;
-        regions.save(self.dir)?;
-        Ok(install)
+        Ok(taken)
     }
 
     fn open(&self) -> Result<(std::fs::File, Regions)> {

@@ -4,10 +4,10 @@ use super::login_rules;
 use super::plan::{Plan, variable_in};
 use super::service::Service;
 use super::step::Owner;
-use anyhow::Result;
 use crate::cluster::bundle::{BACKUP_VARIABLES_FILE, Bundle, NatsPart, NodePart, check_archive};
 use crate::cluster::node_configs;
 use crate::nats::LOGIN_RULES_FILE;
+use anyhow::Result;
 use events::ids::ClusterId;
 use nodes_client::context::Context;
 use nodes_client::exit::usage;
@@ -29,12 +29,16 @@ pub(super) const AUTHORIZER_CONFIG: &str = "/etc/muster-authorizer/authorizer.to
 pub(super) const NATS_SERVER: &str = "/usr/local/bin/nats-server";
 const LOGIN_RULES: &str = "/etc/muster-nats-logins.nft";
 const NGINX_DIR: &str = "/etc/nginx";
-pub const NGINX_SNIPPETS: [(&str, &str); 5] = [
+pub const NGINX_SNIPPETS: [(&str, &str); 9] = [
+    ("muster-fastcgi.conf", include_str!("../../../deploy/proxies/nginx/muster-fastcgi.conf")),
     ("muster-front.conf", include_str!("../../../deploy/proxies/nginx/muster-front.conf")),
+    ("muster-grpc.conf", include_str!("../../../deploy/proxies/nginx/muster-grpc.conf")),
     ("muster-headers.conf", include_str!("../../../deploy/proxies/nginx/muster-headers.conf")),
     ("muster-http.conf", include_str!("../../../deploy/proxies/nginx/muster-http.conf")),
     ("muster-relay.conf", include_str!("../../../deploy/proxies/nginx/muster-relay.conf")),
+    ("muster-scgi.conf", include_str!("../../../deploy/proxies/nginx/muster-scgi.conf")),
     ("muster-server.conf", include_str!("../../../deploy/proxies/nginx/muster-server.conf")),
+    ("muster-uwsgi.conf", include_str!("../../../deploy/proxies/nginx/muster-uwsgi.conf")),
 ];
 
 /// `root` is a system that is not running, such as a disk image.

@@ -8,12 +8,12 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand};
-use ops_present::listing::pages;
-use ops_present::output::{Column, or_dash, table};
 use events::case_number::CaseNumber;
 use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
 use nodes_api::{BulkChangeQuery, CaseDetail, CaseQuery, StepDecision, endpoints};
+use ops_present::listing::pages;
+use ops_present::output::{Column, or_dash, table};
 use projector::view::BulkChangeStatus;
 use serde::Serialize;
 
@@ -100,7 +100,9 @@ pub(crate) async fn run(global: &Global, command: ApprovalCommand) -> Result<()>
         ApprovalCommand::Reject(selection) => (false, selection),
     };
     match selection.id {
-        Some(Id::BulkChange(change)) => bulk_change::decide(global, approves, change, selection.signature).await,
+        Some(Id::BulkChange(change)) => {
+            bulk_change::decide(global, approves, change, selection.signature).await
+        }
         Some(Id::Case(case)) => decide_case(global, approves, case, selection.signature).await,
         Some(Id::HeldStep(flag)) => held::decide(global, approves, Some(flag), &selection).await,
         None => held::decide(global, approves, None, &selection).await,

@@ -4,13 +4,13 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Subcommand;
-use ops_present::listing::Listing;
-use ops_present::output::{Column, joined, name_of};
 use events::ids::LogIndex;
 use nodes_api::{BulkChangeDecision, BulkChangeDone, BulkChangeQuery, endpoints};
 use nodes_client::confirmation::warnings;
 use nodes_client::exit::{REFUSED, answered};
 use nodes_client::stderr::say;
+use ops_present::listing::Listing;
+use ops_present::output::{Column, joined, name_of};
 use projector::view::{BulkChangeStatus, BulkChangeStep, BulkChangeView};
 
 #[derive(Subcommand)]
@@ -59,7 +59,12 @@ pub(crate) async fn run(global: &Global, command: BulkChangeCommand) -> Result<(
 }
 
 /// Approves or rejects a change that another user requested.
-pub(super) async fn decide(global: &Global, approves: bool, change: LogIndex, signature: Signature) -> Result<()> {
+pub(super) async fn decide(
+    global: &Global,
+    approves: bool,
+    change: LogIndex,
+    signature: Signature,
+) -> Result<()> {
     let api = global.api()?;
     if approves && !global.json {
         let change = api.get(endpoints::SHOW_LARGE_CHANGE.at(change)).await?;

@@ -8,10 +8,6 @@ use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::{end, until_when};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_present::listing::{Listing, pages};
-use ops_present::moment::Moment;
-use ops_present::output::{Column, agrees, counted, joined, or_dash};
-use ops_present::views::cases::{Selection, group_contents, left_undecided};
 use events::case_number::CaseNumber;
 use events::ids::{DeviceId, LotId};
 use events::time::Timestamp;
@@ -23,6 +19,10 @@ use nodes_api::{
 };
 use nodes_client::Api;
 use nodes_client::exit::{FAILED, REFUSED, answered, coded, usage};
+use ops_present::listing::{Listing, pages};
+use ops_present::moment::Moment;
+use ops_present::output::{Column, agrees, counted, joined, or_dash};
+use ops_present::views::cases::{Selection, group_contents, left_undecided};
 use projector::view::{FlagGroup, FlagGroups, FlagSubject};
 use projector::{CaseStatus, CaseView};
 use std::collections::BTreeSet;
@@ -414,8 +414,8 @@ fn held_besides(detail: &CaseDetail) -> Option<(DeviceId, Legitimacy)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use testkit::views::example_case;
     use serde_json::json;
+    use testkit::views::example_case;
 
     /// Two hours before the example ends.
     const NOW: Timestamp = Timestamp::from_millis(1_790_079_200_000);

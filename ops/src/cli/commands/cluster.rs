@@ -20,13 +20,13 @@ use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use events::ids::RegionName;
+use nodes_api::{DeclareRestore, endpoints};
+use nodes_client::exit::usage;
 use ops_install::cluster::regions::{NatsHost, Regions, round_trip};
 use ops_install::cluster::{ClusterFiles, ClusterPlan, NatsAccess, NodePlan, init, node_configs};
 use ops_present::output::shell_word;
 use ops_present::times::this_year;
-use events::ids::RegionName;
-use nodes_api::{DeclareRestore, endpoints};
-use nodes_client::exit::usage;
 use platform::entropy::OsEntropy;
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
@@ -162,7 +162,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
         }
         ClusterCommand::Certify(arguments) => certify::run(global, &arguments),
         ClusterCommand::ReplaceCa(arguments) => replace_ca::run(global, arguments).await,
-        ClusterCommand::MoveNats(arguments) => move_nats::run(global, arguments),
+        ClusterCommand::MoveNats(arguments) => move_nats::run(global, arguments).await,
         ClusterCommand::SetHeartbeat(arguments) => heartbeat_interval::run(global, arguments).await,
         ClusterCommand::TransferLeader(arguments) => transfer::run(global, &arguments).await,
         ClusterCommand::Status(arguments) => status::run(global, arguments).await,

@@ -10,21 +10,21 @@ mod void_list;
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::code_input::{code_or_id, read_code};
-use ops_present::interrupt::Interrupt;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::{durations, naming};
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use ops_present::output::counted;
-use ops_present::times::{self, Unit};
-use ops_present::uploads::register_codes;
-use ops_present::views::sales::{self, Serials, license_status};
 use events::ids::{CodeBatchId, LicenseId};
 use events::vocabulary::license::Plan;
 use nodes_api::{CodeFate, CodeFound, Done, FindCode, VoidSale, endpoints};
 use nodes_client::exit::usage;
 use nodes_client::stderr::say;
+use ops_present::interrupt::Interrupt;
+use ops_present::output::counted;
+use ops_present::times::{self, Unit};
+use ops_present::uploads::register_codes;
+use ops_present::views::sales::{self, Serials, license_status};
 use platform::entropy::{EntropyRng, OsEntropy};
 use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind, VoidOrder, read_void_list};
 use reference_file::ReferenceFile;
@@ -239,10 +239,7 @@ pub(crate) async fn run(global: &Global, command: CodeCommand) -> Result<()> {
 async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
     for seconds in [arguments.term_days, arguments.lease_hours].into_iter().flatten() {
         let end = ops_present::times::now().plus_millis(seconds.saturating_mul(1_000));
-        times::plausible(end, ops_present::times::now(), true).map_err(usage)?;
-        if let Some(why) = times::far_off_warning(end, ops_present::times::now()).filter(|_| !arguments.far_off) {
-            return Err(usage(format!("{why}; if that is intended, add --allow-distant-date")));
-        }
+        durations::refuse_distant(end, arguments.far_off)?;
     }
     if arguments.top_up && arguments.term_days == Some(0) {
         return Err(usage(

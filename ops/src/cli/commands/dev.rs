@@ -7,12 +7,12 @@ use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_present::times::now;
 use nodes_client::exit::{CHECK_FAILED, USAGE, answered, coded};
-use std::path::PathBuf;
-use std::time::Duration;
 use ops_demo::dev::{DevPlan, live, scene};
 use ops_demo::programs::Fetch;
+use ops_present::times::now;
+use std::path::PathBuf;
+use std::time::Duration;
 
 /// Run a development cluster with simulated terminals on this machine
 ///

@@ -1,18 +1,18 @@
 //! `muster lot`: production batches of devices.
 
 use crate::cli::shared::answer::fields;
-use ops_present::interrupt::Interrupt;
 use crate::cli::shared::lots;
 use crate::cli::shared::options::{Global, factory_dir};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use ops_present::output::{Table, joined, shell_word};
 use events::identity::fingerprint::ComponentPolicy;
 use events::identity::lot::LotFirmware;
 use events::ids::LotId;
 use events::vocabulary::shared::ComponentKind;
 use nodes_api::{Base64, CreateLot, Done, LotPage, endpoints};
 use nodes_client::Api;
+use ops_present::interrupt::Interrupt;
+use ops_present::output::{Table, joined, shell_word};
 use platform::entropy::{EntropyRng, OsEntropy};
 use projector::view::StationView;
 use provisioning::ceremony::{FACTORY_KEY_FILE, load_factory_key};

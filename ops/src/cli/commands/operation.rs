@@ -4,13 +4,13 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ops_present::listing::Listing;
-use ops_present::output::Column;
 use events::ids::DeviceId;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::OperationKind;
 use nodes_api::endpoint::Endpoint;
 use nodes_api::{Done, OperationQuery, SetBreaker, endpoints};
+use ops_present::listing::Listing;
+use ops_present::output::Column;
 use projector::view::OperationView;
 
 #[derive(Subcommand)]

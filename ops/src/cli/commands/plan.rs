@@ -5,14 +5,14 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Subcommand;
+use nodes_api::billing::{DefinePlan, PlanCatalog};
+use nodes_api::{Done, endpoints};
+use nodes_client::exit::usage;
 use ops_present::listing::pages;
 use ops_present::output::{Column, table};
 use ops_present::times::{Unit, in_words};
 use ops_present::views::ledger::grace_text;
 use ops_present::views::sales::{check_lease, entitlements_text, heartbeat_millis};
-use nodes_api::billing::{DefinePlan, PlanCatalog};
-use nodes_api::{Done, endpoints};
-use nodes_client::exit::usage;
 use projector::view::PlanView;
 
 #[derive(Subcommand)]

@@ -12,11 +12,11 @@ use crate::cli::shared::value_parsers;
 use adopt::{AdoptArguments, TestArguments};
 use anyhow::Result;
 use clap::Subcommand;
-use ops_present::moment::Moment;
-use ops_present::output::{counted, joined};
 use events::vocabulary::shared::FlagKind;
 use nodes_api::{Policies, PolicyText, endpoints};
 use nodes_client::exit::{CHECK_FAILED, answered, coded, usage};
+use ops_present::moment::Moment;
+use ops_present::output::{counted, joined};
 use projector::PartView;
 use projector::policy::{self, Policy};
 use projector::scenario::TrialRules;
@@ -84,7 +84,9 @@ async fn show(global: &Global, name: Option<&str>, shipped: bool) -> Result<()> 
         policies.adopted.map(|adopted| adopted.text).ok_or_else(|| coded(CHECK_FAILED, nothing))?
     };
     let Some(name) = name else {
-        return global.print(&PolicyText { text }, |policies| projector::with_standard_names(policies.text.trim_end()));
+        return global.print(&PolicyText { text }, |policies| {
+            projector::with_standard_names(policies.text.trim_end())
+        });
     };
     let policies = policy::read(&text).map_err(usage)?;
     let names = policies.iter().map(|policy| policy.name.as_str()).collect::<Vec<_>>().join(", ");

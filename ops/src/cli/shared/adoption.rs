@@ -1,20 +1,20 @@
 //! The preview that an operator sees before adopting rules: which rules change, and which devices they would affect
 //! immediately.
 
-use ops_present::honest_fleet::HonestFleet;
 use anyhow::Result;
-use ops_present::output::{Table, agrees};
-use ops_present::views::scenarios::adopted_at;
 use events::ids::LogIndex;
 use nodes_api::endpoint::Endpoint;
 use nodes_api::{Done, Policies, ScenariosInForce, endpoints};
 use nodes_client::Api;
 use nodes_client::stderr::say;
+use ops_present::honest_fleet::HonestFleet;
+use ops_present::output::{Table, agrees};
+use ops_present::views::scenarios::adopted_at;
+use ops_simulation::Rules;
 use projector::scenario::ScenarioSet;
 use projector::view::FlagSubject;
 use projector::{AdoptionPreview, NextStep, StepStart};
 use serde::Serialize;
-use ops_simulation::Rules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 
@@ -174,9 +174,9 @@ pub(crate) fn confirmed() -> Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ops_present::output::joined;
     use events::ids::DeviceId;
     use events::vocabulary::shared::OperationKind;
+    use ops_present::output::joined;
 
     fn rule(fields: &[(&str, &str)]) -> Fields {
         fields.iter().map(|(field, value)| ((*field).to_owned(), (*value).to_owned())).collect()

@@ -11,19 +11,19 @@ mod report;
 
 use super::log_bytes;
 use super::machine::Machine;
-use tests_lab::generated::cluster::GeneratedCluster;
 use anyhow::{Context as _, Result};
 use cost::{Cost, read_bytes};
 use events::time::Timestamp;
 pub use expiry::ExpiryPlan;
 use nodes_storage::{LOG_FOLDER, SNAPSHOT_FOLDER};
+use ops_demo::children::Child;
+use ops_demo::wait;
 pub use report::AgeReport;
 use report::{History, JobResult};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use ops_demo::children::Child;
-use ops_demo::wait;
+use tests_lab::generated::cluster::GeneratedCluster;
 
 /// The interval of the generated heartbeats.
 const INTERVAL_SECONDS: u64 = 60;
@@ -112,10 +112,7 @@ async fn measure(plan: &AgePlan, heartbeats: u64, dir: &Path, say: &dyn Fn(&str)
         ("replay at, half the age", format!("replay at {middle}")),
         ("replay export --since", format!("replay export --since {since}")),
         ("replay diff", format!("replay diff {since} {until}")),
-        (
-            "replay what-if --since",
-            format!("replay what-if --rules shipped --from-state --since {since}"),
-        ),
+        ("replay what-if --since", format!("replay what-if --rules shipped --from-state --since {since}")),
         ("log verify --since", "log verify --since checkpoint".to_owned()),
     ] {
         jobs.note(job, jobs.command(&format!("{line} --data DATA")));

@@ -24,11 +24,11 @@ mod trial;
 
 pub use report::{Outcome, Report};
 
-use ops_demo::programs::{Fetch, nats_server};
 use anyhow::{Context as _, Result};
 use environment::Environment;
 use events::vocabulary::shared::FlagKind;
 use futures::future::LocalBoxFuture;
+use ops_demo::programs::{Fetch, nats_server};
 use projector::scenario::{ScenarioSet, shipped};
 use serde::Serialize;
 use std::path::PathBuf;
@@ -84,7 +84,9 @@ pub async fn run(attacks: &[&'static Attack], plan: &ClusterPlan, say: &dyn Fn(&
 
 /// The shipped rules, and the experimental examples that some attacks need.
 fn rules() -> Result<ScenarioSet> {
-    let examples = ScenarioSet::read_adopted(&projector::with_released_names(include_str!("../../../../docs/examples/rules/noisy.toml")));
+    let examples = ScenarioSet::read_adopted(&projector::with_released_names(include_str!(
+        "../../../../docs/examples/rules/noisy.toml"
+    )));
     Ok(shipped().with(&examples.map_err(|error| anyhow::anyhow!("{error}"))?))
 }
 

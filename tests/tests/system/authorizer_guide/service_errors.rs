@@ -2,6 +2,8 @@
 
 use super::TOKEN;
 use super::existing_site::ExistingSite;
+use std::io::{Read, Write};
+use std::net::TcpListener;
 
 const SITE: &str = "
 include muster-http.conf;
@@ -54,5 +56,59 @@ fn the_services_own_401_and_403_arrive_unchanged_without_a_front_server() {
         existing.site.request("/search", TOKEN);
         existing.site.request("/search", TOKEN).assert_refused(429, "path_limited");
         existing.service.take_requests();
+    }
+}
+
+/// Starts a FastCGI, uWSGI or SCGI service that answers 401 with the letters of the request. Returns its address.
+fn refusing_service(module: &'static str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for mut connection in listener.incoming().flatten() {
+            let mut request = vec![0; 16_384];
+            let length = connection.read(&mut request).unwrap();
+            let letters = request[..length].iter().filter(|byte| byte.is_ascii_alphabetic());
+            let mut response = Vec::from_iter(b"Status: 401\r\n\r\nown ".iter().chain(letters).copied());
+            if module == "fastcgi" {
+                // The records STDOUT and END_REQUEST.
+                let [high, low] = u16::try_from(response.len()).unwrap().to_be_bytes();
+                response.splice(..0, [1, 6, 0, 1, high, low, 0, 0]);
+                response.extend([1, 3, 0, 1, 0, 8, 0, 0].into_iter().chain([0; 8]));
+            }
+            connection.write_all(&response).unwrap();
+        }
+    });
+    address
+}
+
+#[test]
+fn the_other_upstream_modules_keep_the_services_401_and_replace_forged_headers() {
+    let Some(existing) = &mut ExistingSite::set_up() else { return };
+    existing.restart_authorizer("");
+    for module in ["fastcgi", "uwsgi", "scgi", "grpc"] {
+        let service = if module == "grpc" { "127.0.0.1:8081".to_owned() } else { refusing_service(module) };
+        let pass = format!("include muster-{module}.conf; {module}_pass {service};");
+        existing.restart_nginx(&format!(
+            "include muster-http.conf;
+            {module}_intercept_errors on;
+            server {{ listen 127.0.0.1:8081 http2; return 401 'own $http_muster_device'; }}
+            server {{
+                listen 127.0.0.1:8080;
+                include muster-server.conf;
+                location / {{ {pass} }}
+                location /help/ {{ auth_request off; {pass} }}
+            }}"
+        ));
+        for (path, has_device) in [("/", true), ("/help/", false)] {
+            let response = existing.site.request(path, &format!("{TOKEN} -H 'Muster-Device: forged'"));
+            let body = &response.body;
+            assert!(response.status == 401 && body.starts_with("own"), "{module}: {response:?}");
+            assert_eq!(
+                (body.contains("dev"), body.contains("forged")),
+                (has_device, false),
+                "{module}: {body}"
+            );
+        }
+        existing.site.request("/", "").assert_refused(401, "no_token");
     }
 }

@@ -41,6 +41,23 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_payment_that_ends_centuries_away_needs_a_flag() {
+    let business = Business::start(&tests::programs().agent).await;
+    let created = business.json("license create --reference S-1 --customer C-1 --plan basic --reason new");
+    let id = created["license"]["license"].as_str().unwrap();
+    let payments = || business.json(&format!("license statement {id}"))["payments"].as_array().unwrap().len();
+    let times =
+        ["--until 2927-01-31", "--from today --for 99999d", "--credit 99999d", "--from 2927-01-01 --endless"];
+    for (number, time) in times.into_iter().enumerate() {
+        let pay = format!("license pay {id} --reference invoice-{number} {time} --reason test --yes");
+        assert_eq!((business.run(&pay).code, payments()), (2, number), "{time}");
+        let allowed = business.run(&format!("{pay} --allow-distant-date"));
+        assert_eq!((allowed.code, payments()), (0, number + 1), "{}", allowed.stderr);
+        assert!(!allowed.stderr.contains("years from now"), "{}", allowed.stderr);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_payment_for_a_later_period_names_the_entitlements_that_it_removes() {
     let business = Business::start(&tests::programs().agent).await;
     let day = |days: u64| now().plus_millis(days * DAY_MILLIS);

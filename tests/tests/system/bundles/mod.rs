@@ -4,6 +4,7 @@ mod server;
 mod update;
 
 use crate::support::{CommandOutput, muster, muster_json, ports_of_a_small_cluster, ran};
+use ops_demo::children::{Child, spawn};
 use ops_present::dirs::copy_dir;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -11,7 +12,6 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use ops_demo::children::{Child, spawn};
 
 /// Two names for this machine. Their nodes get different ports through `cluster extend`.
 const FIRST: &str = "127.0.0.1";

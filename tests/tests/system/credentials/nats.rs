@@ -107,7 +107,9 @@ fn a_moved_name_stays_in_the_certificate_until_it_is_dropped() {
             "{file}"
         );
     }
-    site.run("cluster move-nats --dir . --drop old.example");
+    assert_eq!(site.exit_code("cluster move-nats --dir . --drop old.example"), 3, "no node answers");
+    assert!(names("eu").iter().any(|name| name == "old.example"));
+    site.run("cluster move-nats --dir . --drop old.example --force");
     assert_eq!(names("eu"), ["localhost", "127.0.0.1", "new.example"]);
 
     site.run("cluster move-nats --dir . --from us.example --to west.example");

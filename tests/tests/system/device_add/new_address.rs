@@ -80,6 +80,38 @@ fn a_terminal_that_was_off_while_the_address_and_the_ca_changed_plays_again() {
 }
 
 #[test]
+fn the_old_name_is_dropped_only_after_the_online_terminals_have_moved() {
+    let Some(mut site) = Site::start() else { return };
+    let url = site.serve();
+    site.added(&format!("one --plan basic --url {url}"));
+    site.0.run(
+        r#"cp cluster/nats/*/terminals.toml old-terminals.toml
+        muster cluster move-nats --dir cluster --from 127.0.0.1 --to localhost
+        publish() {
+            muster keys bundle sign --key cluster/signers/trust/update.key --cluster cluster/cluster.public.json \
+                --nats "$1" --ca cluster/nats-ca.pem --out trust.bundle
+            muster keys bundle publish trust.bundle --reason test
+        }
+        export drop='muster cluster move-nats --dir cluster --drop 127.0.0.1'
+        files() { cat cluster/cluster.toml cluster/nats/*/tls.pem | sha256sum; }"#,
+    );
+    let before = site.0.run("files");
+    // The servers do not have their new certificate yet, so the terminal cannot follow the last bundle.
+    for (step, cause) in [
+        (":", "no trust bundle"),
+        ("publish old-terminals.toml", "lists tls://127.0.0.1"),
+        ("publish cluster/nats/*/terminals.toml", "1 online terminal"),
+    ] {
+        site.0.run(step);
+        let output = site.0.run("$drop 2>&1 || echo status $?");
+        assert!(output.contains(cause) && output.ends_with("status 5"), "{output}");
+        assert_eq!(site.0.run("files"), before);
+    }
+    site.0.run(r#"deploy; within 120 "$drop""#);
+    assert_ne!(site.0.run("files"), before);
+}
+
+#[test]
 fn the_trust_url_follows_the_site_unless_another_was_chosen() {
     let Some(mut site) = Site::start() else { return };
     let first = site.serve();

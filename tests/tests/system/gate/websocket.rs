@@ -1,16 +1,16 @@
 //! A terminal in a network that allows only HTTPS.
 
 use crate::support::{muster, muster_json};
-use ops_install::cluster::certificates::Authority;
 use events::ids::ClusterId;
-use std::fs;
-use std::path::Path;
-use std::process::Command;
 use ops_demo::agents::{AgentHome, AgentPlan, ReportedEvent};
 use ops_demo::cluster::nats::{Permissions, User};
 use ops_demo::cluster::sales::issue_codes;
 use ops_demo::cluster::sources::terminal_at_gate;
 use ops_demo::{children, ports};
+use ops_install::cluster::certificates::Authority;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
 use tests_lab::auth_callout::CalloutStage;
 
 fn insert_after(file: &Path, after: &str, line: &str) {

@@ -2,11 +2,11 @@
 
 use super::link::Link;
 use super::{Operator, text};
+use ops_demo::children::{Child, spawn_with_output};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
-use ops_demo::children::{Child, spawn_with_output};
 use tests::wait::block_until;
 
 pub(super) struct Browser {

@@ -5,10 +5,10 @@
 //! and `MUSTER_OPERATORS_SECONDS` a longer run.
 
 use super::{CuttableCluster, DAY_MILLIS, NODES, OPERATORS, Operator, text};
+use ops_simulation::Chance;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use ops_simulation::Chance;
 use tests::wait::block_until;
 
 const OPERATORS_AT_WORK: usize = 4;

@@ -15,11 +15,6 @@ use events::ids::{GATE, NodeId};
 use nodes_api::Status;
 use nodes_client::Api;
 use nodes_client::context::Context;
-use serde_json::{Value, json};
-use std::collections::BTreeSet;
-use std::fs;
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
 use ops_demo::agents::{AgentHome, ReportedEvent, RunningAgent};
 use ops_demo::cluster::sales::{import, issue_codes};
 use ops_demo::cluster::{evidence, members, sources};
@@ -27,8 +22,13 @@ use ops_demo::dev::stage::AGENTS;
 use ops_demo::fleet::task::{FleetPlan, Login, SimulatedFleet};
 use ops_demo::programs::Programs;
 use ops_demo::service::{AuthorizerProcess, Identity, Player, Site};
-use ops_simulation::Chance;
 use ops_demo::{factory, wait};
+use ops_simulation::Chance;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 

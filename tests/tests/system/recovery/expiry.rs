@@ -2,20 +2,20 @@
 
 use super::flip_bit;
 use super::site::{Shared, Site};
-use ops_replay::{open_log, read_keyring};
 use events::ids::{LogIndex, NodeId};
 use nodes_api::health_issues::{EXPIRY_BLOCKED, EXPIRY_SCHEDULED};
-use platform::entropy::OsEntropy;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::log_reader::History;
 use nodes_storage::replay_snapshots::ReplaySnapshots;
 use nodes_storage::retention::ARCHIVE_ID_FILE;
+use ops_replay::{open_log, read_keyring};
+use ops_simulation::Chance;
+use platform::entropy::OsEntropy;
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use ops_simulation::Chance;
 use tests::wait::until;
 
 /// Lets a node's history expire within seconds.

@@ -3,7 +3,6 @@
 use super::fencing_keys::{install, rotate};
 use super::site::{Shared, Site, reports, sell};
 use crate::released::programs::released;
-use ops_replay::read_keyring;
 use events::ids::Generation;
 use events::keyring::Keyring;
 use events::log::takeover::{Branch, Lineage, Takeover};
@@ -15,11 +14,12 @@ use nodes_api::health_issues::{
     AUTHORIZER_AHEAD, FENCED, FENCING_UNAVAILABLE, PREDECESSOR_RUNNING, REHEARSAL, TWO_CLUSTERS,
 };
 use nodes_client::context::Context;
-use platform::entropy::{EntropyRng, OsEntropy};
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::HistoryRecord;
-use std::time::Duration;
 use ops_demo::service::AuthorizerProcess;
+use ops_replay::read_keyring;
+use platform::entropy::{EntropyRng, OsEntropy};
+use std::time::Duration;
 use tests::wait::until;
 
 /// Backs up a site, sells `lost`, cuts the power, and restores it as `new`.

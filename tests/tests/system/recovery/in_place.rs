@@ -121,9 +121,7 @@ async fn a_rollback_exports_net_effects_and_repeats_only_the_selected_changes() 
     }
 
     let is_accepted = |site: &Site, name| {
-        site.run(&format!("status --json --context {name}/context.json"))
-            .stdout
-            .contains("\"applied\"")
+        site.run(&format!("status --json --context {name}/context.json")).stdout.contains("\"applied\"")
     };
     site.boot_node(1);
     until("a waiting node serves reads", || is_accepted(&site, "innocent").then_some(())).await;

@@ -76,8 +76,7 @@ async fn one_backup_and_a_surviving_archive_give_the_latest_state_or_an_earlier_
     cluster.start_as(3, &programs).await;
     let names_the_cause =
         |status: &String| status.contains(RESTORE_WAITS.code) && status.contains("--without 1");
-    let status =
-        until("the wait", || Some(cluster.try_run("status").stdout).filter(names_the_cause)).await;
+    let status = until("the wait", || Some(cluster.try_run("status").stdout).filter(names_the_cause)).await;
     assert!(!status.contains("NO_LEADER") && !status.contains("NO_QUORUM"), "{status}");
     cluster.start_restored().await;
     assert!(cluster.is_revoked(&device));
@@ -90,8 +89,7 @@ async fn one_backup_and_a_surviving_archive_give_the_latest_state_or_an_earlier_
     cluster.start_as(1, &programs).await;
     cluster.start_as(2, &programs).await;
     let is_named = |status: &String| status.contains("was not restored with the same `--until`");
-    let status =
-        until("the mismatch", || Some(cluster.try_run("status").stdout).filter(is_named)).await;
+    let status = until("the mismatch", || Some(cluster.try_run("status").stdout).filter(is_named)).await;
     assert!(!status.contains("\nrestored"), "that was the restore before: {status}");
     for node in [1, 2] {
         cluster.staged.stage.cluster.kill(node).unwrap();

@@ -1,10 +1,10 @@
 //! `muster backup replace`, from the files that docs/operate/backup.md lists.
 
 use crate::support::{muster, muster_json};
-use ops_install::config::read_node_config;
-use ops_present::dirs::copy_dir;
 use nodes::node::check_before_restore;
 use nodes_client::context::Context;
+use ops_install::config::read_node_config;
+use ops_present::dirs::copy_dir;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
 use std::fs;

@@ -15,9 +15,7 @@ impl Site {
     }
 
     fn accepts(&self, token: &str) -> bool {
-        self.run(&format!("status --json --context {token}/context.json"))
-            .stdout
-            .contains("\"applied\"")
+        self.run(&format!("status --json --context {token}/context.json")).stdout.contains("\"applied\"")
     }
 
     fn legitimacy(&self, device: &str) -> Value {

@@ -2,7 +2,6 @@
 
 use crate::support::{CommandOutput, ran};
 use axum::extract::{Path as UrlPath, State};
-use ops_present::uploads::register_codes;
 use events::ids::{LogIndex, NodeId};
 use events::vocabulary::license::Plan;
 use nodes::config::NodeConfig;
@@ -10,8 +9,12 @@ use nodes_api::health_issues::HealthIssue;
 use nodes_api::{MembershipStatus, Status};
 use nodes_client::Api;
 use nodes_client::context::Context;
-use platform::entropy::{EntropyRng, OsEntropy};
+use ops_demo::cluster::members::common_leader;
+use ops_demo::cluster::processes::NodeProcesses;
+use ops_demo::programs::Programs;
+use ops_present::uploads::register_codes;
 use parking_lot::Mutex;
+use platform::entropy::{EntropyRng, OsEntropy};
 use provisioning::codes::{IssuedCodes, SaleTerms};
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -19,9 +22,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
-use ops_demo::cluster::members::common_leader;
-use ops_demo::cluster::processes::NodeProcesses;
-use ops_demo::programs::Programs;
 use tests::TemporaryStage;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -272,8 +272,8 @@ impl Site {
     pub fn restore(&self, options: &str) -> Value {
         let mut report = Value::Null;
         for node in self.ids() {
-            report = self
-                .json(&format!("backup restore --config {} --until latest {options}", self.config(node)));
+            report =
+                self.json(&format!("backup restore --config {} --until latest {options}", self.config(node)));
         }
         report
     }

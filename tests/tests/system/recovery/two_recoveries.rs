@@ -9,13 +9,13 @@ use crate::model::Workload;
 use nodes_api::health_issues::PREDECESSOR_RUNNING;
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::HistoryRecord;
+use ops_demo::cluster::members::settle;
+use ops_simulation::Chance;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use ops_simulation::Chance;
-use ops_demo::cluster::members::settle;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until};
 

@@ -5,14 +5,14 @@ use super::programs::{Cluster, released};
 use events::ids::{LogIndex, NodeId};
 use events::log::proof_file::ProofFile;
 use nodes_api::ProofAnswer;
+use ops_demo::cluster::evidence::{self, ARCHIVE};
+use ops_demo::programs::Programs;
+use ops_simulation::Chance;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Instant;
-use ops_simulation::Chance;
-use ops_demo::cluster::evidence::{self, ARCHIVE};
-use ops_demo::programs::Programs;
 use tests::wait::until;
 
 const FIRST_SEGMENT: &str = "segment-0000000000000001.log";

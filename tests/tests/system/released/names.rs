@@ -31,7 +31,9 @@ fn names_of(flag: &Arg) -> Vec<String> {
 
 fn differences(released: &ReleasedCommand, programs: &[Command]) -> Vec<String> {
     let program = programs.iter().find(|program| program.get_name() == released.command[0]).unwrap();
-    let Some(today) = released.command[1..].iter().try_fold(program, |above, verb| above.find_subcommand(verb)) else {
+    let Some(today) =
+        released.command[1..].iter().try_fold(program, |above, verb| above.find_subcommand(verb))
+    else {
         return vec!["is gone".to_owned()];
     };
     let mut found = Vec::new();

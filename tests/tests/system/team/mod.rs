@@ -4,10 +4,10 @@ mod provider;
 mod proxy;
 
 use crate::support::{muster, muster_json};
-use reqwest::{Method, StatusCode};
-use serde_json::Value;
 use ops_demo::cluster::LocalCluster;
 use ops_demo::cluster::sales::import;
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
 use tests::team::{SERVICE, TeamConsole, Visitor, small_cluster, token_of};
 use tests::wait::until_true;
 

@@ -1,13 +1,13 @@
 //! Mistakes in an operator's context, and nodes that are gone.
 
 use super::observer::Observer;
-use ops_install::cluster::certificates::Authority;
 use nodes_api::health_issues::{
     ACCESS_REFUSED, API_UNTRUSTED, BREAKER_OPEN, NO_LEADER, NO_QUORUM, NODE_AWAY, NOT_A_NODE, PEER_LOST,
     TOO_FEW_ANSWER,
 };
 use nodes_client::context::Context;
 use ops_demo::cluster::{LocalCluster, LocalPlan};
+use ops_install::cluster::certificates::Authority;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn quorum_loss_is_reported_for_a_lost_quorum_and_not_for_a_wrong_context() {

@@ -5,11 +5,11 @@ use crate::support::{muster, muster_json};
 use nodes_api::health_issues::{
     CERTIFICATE_ENDS, CERTIFICATE_ENDS_SOON, OPERATOR_CERTIFICATE_ENDS, OPERATOR_CERTIFICATE_ENDS_SOON,
 };
+use ops_demo::children::spawn;
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
-use ops_demo::children::spawn;
 
 /// Signs the certificate `file` again, with its key, to end in so many days. An authority has no `hosts`.
 fn shorten(dir: &Path, file: &str, hosts: &[&str], (authority, name): (&str, &str), days: u64) {

@@ -6,12 +6,12 @@ use crate::support::muster;
 use events::ids::NodeId;
 use nodes_api::health_issues::{DISK_LOW, HealthIssue, NO_BACKUP, Seen, TIMERS_DO_NOT_FIT, VERDICTS_SLOW};
 use nodes_client::context::Context;
+use ops_demo::children::{Child, spawn_with_output};
+use ops_demo::cluster::members::DevCluster;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use ops_demo::children::{Child, spawn_with_output};
-use ops_demo::cluster::members::DevCluster;
 
 const PATIENCE: Duration = Duration::from_secs(90);
 /// Health issues that depend on the machine that runs the test, which may have only one disk.

@@ -26,9 +26,9 @@ use crate::cluster::sales::until_decided;
 use crate::service::{DemoService, Identity, Player, Site};
 use crate::wait::poll;
 use anyhow::{Context as _, Result};
-use ops_present::top::PlayerGroup;
 use events::ids::DeviceId;
 use nodes_api::{AdoptScenarios, Done, endpoints};
+use ops_present::top::PlayerGroup;
 use parking_lot::Mutex;
 use roles::ServiceRoles;
 use std::net::Ipv4Addr;
@@ -200,11 +200,11 @@ impl<'a> Protection<'a> {
 
 /// Adopts the shipped rules, with [`FLOOD_REPORTS`] as the only change.
 async fn shorten_zombie_rule(api: &nodes_client::Api) -> Result<()> {
-    let shipped = ops_present::output::joined(projector::scenario::SHIPPED.iter().map(|file| file.text), "\n");
+    let shipped =
+        ops_present::output::joined(projector::scenario::SHIPPED.iter().map(|file| file.text), "\n");
     let mut rules: toml::Table = toml::from_str(&shipped)?;
-    let capacity = rules
-        .get_mut("rule")
-        .and_then(|rules| rules.get_mut("service-flood-continues")?.get_mut("capacity"));
+    let capacity =
+        rules.get_mut("rule").and_then(|rules| rules.get_mut("service-flood-continues")?.get_mut("capacity"));
     *capacity.context("the shipped rules have no zombie rule")? = (FLOOD_REPORTS - 1).into();
     let reason = format!("demo: the shipped rules, but floods are restricted after {FLOOD_REPORTS} reports");
     let request = AdoptScenarios { text: toml::to_string(&rules)?, by: OPERATOR.to_owned(), reason };

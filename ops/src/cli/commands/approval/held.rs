@@ -5,11 +5,11 @@ use crate::cli::shared::lists::FlagResults;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
-use ops_present::listing::pages;
-use ops_present::output::counted;
 use events::ids::FlagId;
 use events::vocabulary::shared::FlagKind;
 use nodes_api::{DropHeld, HeldQuery, HeldStepsAnswer, ReleaseHeld, endpoints};
+use ops_present::listing::pages;
+use ops_present::output::counted;
 
 /// Flags per request.
 const FLAGS_AT_ONCE: usize = 1_000;

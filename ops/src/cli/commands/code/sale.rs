@@ -7,15 +7,15 @@ use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::{Context as _, Result};
 use clap::Args;
-use ops_present::listing::{Listing, pages};
-use ops_present::output::{Column, counted, or_dash};
-use ops_present::views::sales::{Sale, code_status};
 use events::ids::{CodeBatchId, LicenseId};
 use nodes_api::{
     CodeFate, CodeReplacement, PlainCode, ReplaceCode, SaleQuery, SoldCode, VoidSale, endpoints,
 };
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded};
+use ops_present::listing::{Listing, pages};
+use ops_present::output::{Column, counted, or_dash};
+use ops_present::views::sales::{Sale, code_status};
 use provisioning::codes::SaleTerms;
 use std::path::PathBuf;
 use zeroize::Zeroizing;

@@ -1,15 +1,15 @@
 //! `muster dev simulate`: injects faults into a simulated legitimate fleet to test for false positives.
 
 use crate::cli::shared::options::Global;
-use ops_present::progress::Progress;
 use crate::cli::shared::rule_files::{policies_at, refuse_idle_among, scenarios_at};
-use ops_present::honest_fleet::HonestFleet;
 use anyhow::{Context as _, Result};
 use clap::Args;
-use ops_present::output::{Table, counted};
 use nodes_client::exit;
-use projector::policy::PolicyTargets;
+use ops_present::honest_fleet::HonestFleet;
+use ops_present::output::{Table, counted};
+use ops_present::progress::Progress;
 use ops_simulation::{Fault, Report, Rules};
+use projector::policy::PolicyTargets;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::Instant;

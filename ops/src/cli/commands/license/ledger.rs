@@ -3,13 +3,11 @@
 use super::statement::report;
 use crate::cli::shared::code_input::code_or_id;
 use crate::cli::shared::confirmation::{ask_despite, refuse_if_warned};
-use crate::cli::shared::durations::span;
+use crate::cli::shared::durations::{refuse_distant, span};
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::{ArgGroup, Subcommand};
-use ops_present::listing::pages;
-use ops_present::times::{self, TimeError, TimeRole, Unit, now};
 use events::ids::LicenseId;
 use events::span::SpanError;
 use events::time::{DAY_MILLIS, Timestamp};
@@ -18,6 +16,8 @@ use nodes_api::{SwitchLicense, endpoints};
 use nodes_client::Api;
 use nodes_client::confirmation::Confirmation;
 use nodes_client::exit::usage;
+use ops_present::listing::pages;
+use ops_present::times::{self, TimeError, TimeRole, Unit, now};
 use projector::view::PaymentView;
 
 #[derive(Subcommand)]
@@ -40,10 +40,10 @@ pub(crate) enum LedgerCommand {
         #[arg(long = "for", value_name = "DURATION", value_parser = paid_length)]
         duration: Option<u64>,
         /// First day of the period, or an exact time; required with --for [default: now]
-        #[arg(long, value_name = "TIME", value_parser = start, conflicts_with = "credit")]
+        #[arg(long, value_name = "TIME", value_parser = |text: &str| times::time(text, now(), TimeRole::Start), conflicts_with = "credit")]
         from: Option<Timestamp>,
         /// Last day of the period, or an exact time
-        #[arg(long, value_name = "TIME", value_parser = end)]
+        #[arg(long, value_name = "TIME", value_parser = |text: &str| times::time(text, now(), TimeRole::End))]
         until: Option<Timestamp>,
         /// The period has no end
         #[arg(long)]
@@ -57,6 +57,9 @@ pub(crate) enum LedgerCommand {
         /// The period is not paid for, as for a customer who will pay later
         #[arg(long, conflicts_with_all = ["credit", "plan"])]
         goodwill: bool,
+        /// Accept a date 25 or more years away, or as much credit
+        #[arg(long, conflicts_with = "code")]
+        allow_distant_date: bool,
         #[command(flatten)]
         _consent: Consent,
         #[command(flatten)]
@@ -155,6 +158,7 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
             credit,
             plan,
             goodwill,
+            allow_distant_date,
             signature: Signature { reason, by },
             ..
         } => {
@@ -176,6 +180,9 @@ pub(super) async fn run(global: &Global, api: &Api, command: LedgerCommand) -> R
                 by: Some(by),
                 reason,
             };
+            for time in [from, request.until, end_after(None, credit)].into_iter().flatten() {
+                refuse_distant(time, allow_distant_date)?;
+            }
             // The payment reports an unknown license or a missing permission itself.
             if let Ok(before) = api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await
                 && let Some(warning) = overlap_warning(&before.payments, &request)

@@ -2,19 +2,19 @@
 
 use super::{change, has_moved, report, show};
 use crate::cli::shared::durations::{later_log_time, span, until};
-use ops_present::interrupt::Interrupt;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::time_text::when;
 use anyhow::Result;
 use clap::Args;
-use ops_present::exit_code::code_of;
-use ops_present::times::{self, Unit, now};
 use events::ids::{LicenseId, LogIndex};
 use events::time::Timestamp;
 use nodes_api::endpoint::Address;
 use nodes_api::{LicenseDone, MIN_INDEX, RefusalCode, RenewLicense, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, coded, refusal_of, usage};
+use ops_present::exit_code::code_of;
+use ops_present::interrupt::Interrupt;
+use ops_present::times::{self, Unit, now};
 use projector::view::{LicenseMove, LicenseState, LicenseView};
 use std::collections::BTreeSet;
 

@@ -5,16 +5,16 @@ pub(super) mod token;
 
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
-use ops_install::host::node_health::ask;
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use ops_install::config::read_node_config;
-use ops_present::output::{joined, name_of};
 use nodes::config::NodeConfig;
 use nodes::node::NodeError;
 use nodes_api::{HealthIssueView, NotReadyReason, Readiness};
 use nodes_client::exit::{CHECK_FAILED, DISK_FAILED, LOG_DAMAGED, UNREACHABLE, answered, coded, usage};
 use nodes_storage::error::StorageError;
+use ops_install::config::read_node_config;
+use ops_install::host::node_health::ask;
+use ops_present::output::{joined, name_of};
 
 use std::path::PathBuf;
 
@@ -169,9 +169,9 @@ fn reasons(ready: &Readiness) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ops_present::exit_code::code_of;
     use nodes_client::exit::FAILED;
     use nodes_storage::error::{Corruption, CorruptionKind};
+    use ops_present::exit_code::code_of;
     use std::io::{Error, ErrorKind};
 
     fn io(doing: &'static str, kind: ErrorKind) -> NodeError {

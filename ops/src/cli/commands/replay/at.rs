@@ -8,10 +8,10 @@ use crate::cli::shared::options::Global;
 use crate::cli::shared::time_text::when;
 use anyhow::Result;
 use clap::Args;
-use ops_replay::{Moment, Replay, Span, device_history};
 use events::ids::{DeviceId, LogIndex};
 use events::time::Timestamp;
 use nodes_api::DeviceDetail;
+use ops_replay::{Moment, Replay, Span, device_history};
 use projector::view::{Counts, FlagSubject};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -42,7 +42,9 @@ struct StateAt {
 
 pub(super) fn run(global: &Global, files: &Files, arguments: &AtArguments) -> Result<()> {
     let (mut replay, mut progress) = files.open(global, Span::at(arguments.moment))?;
-    replay.run_showing(arguments.moment, |replay| progress.read(replay.bytes_passed(), replay.state().applied()))?;
+    replay.run_showing(arguments.moment, |replay| {
+        progress.read(replay.bytes_passed(), replay.state().applied())
+    })?;
     progress.end();
     warn_of_damage(&replay.compensated_damage());
     let device = arguments.device.map(|device| detail(&replay, device)).transpose()?;

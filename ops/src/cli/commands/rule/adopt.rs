@@ -8,13 +8,8 @@ use crate::cli::shared::back_test_text::{fullest, human_report};
 use crate::cli::shared::log_files::Files;
 use crate::cli::shared::ops_present::times::past_time;
 use crate::cli::shared::options::{Global, Signature};
-use ops_present::honest_fleet::HonestFleet;
 use anyhow::Result;
 use clap::Args;
-use ops_present::exit_code::code_of;
-use ops_replay::{Moment, Span};
-use ops_present::output::{Format, counted, joined, line, size};
-use ops_present::views::scenarios::{gaps, steps_in_words};
 use events::time::Timestamp;
 use nodes_api::{
     AdoptScenarios, Done, RefusalCode, ScenarioReport, ScenarioStanding, ScenarioText, ScenariosInForce,
@@ -23,12 +18,17 @@ use nodes_api::{
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, in_words, refusal_of, refused};
 use nodes_client::stderr::say;
+use ops_present::exit_code::code_of;
+use ops_present::honest_fleet::HonestFleet;
+use ops_present::output::{Format, counted, joined, line, size};
+use ops_present::views::scenarios::{gaps, steps_in_words};
+use ops_replay::{Moment, Span};
+use ops_simulation::Rules;
 use projector::scenario::{
     Alteration, BackTestReport, Scenario, ScenarioSet, Status, TrialRules, TrialStart,
 };
 use projector::view::FlagView;
 use serde::Serialize;
-use ops_simulation::Rules;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 

@@ -6,8 +6,10 @@ use projector::scenario::{Scenario, ScenarioSet, shipped};
 /// The rules that releases up to 0.3.0 shipped, and that are now examples.
 #[allow(clippy::expect_used, reason = "a test reads this constant text")]
 pub(super) fn former_defaults() -> ScenarioSet {
-    ScenarioSet::read_adopted(&projector::with_released_names(include_str!("../../../../../docs/examples/rules/noisy.toml")))
-        .expect("the examples are valid")
+    ScenarioSet::read_adopted(&projector::with_released_names(include_str!(
+        "../../../../../docs/examples/rules/noisy.toml"
+    )))
+    .expect("the examples are valid")
 }
 
 /// The names of the active rules that are not a default of this version or an earlier one.
@@ -31,9 +33,9 @@ pub(super) fn withdrawn(active: &ScenarioSet) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ops_replay::{open_logs, read_keyring};
     use events::vocabulary::Event;
     use nodes_storage::backup::events_of;
+    use ops_replay::{open_logs, read_keyring};
     use std::path::PathBuf;
 
     /// The defaults of each recorded release, as its cluster adopted them at its start.

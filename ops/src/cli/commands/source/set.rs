@@ -81,11 +81,8 @@ fn ping_interval(text: &str) -> Result<u32, &'static str> {
 fn keepalive(global: &Global, dir: &Path, seconds: u32) -> Result<()> {
     let (_lock, mut registry) = Registry::load_to_change(dir)?;
     registry.set_ping_interval(seconds)?;
-    let output =
-        serde_json::json!({ "config": registry.config_file(), "interval_seconds": seconds });
-    global.print(&output, |_| {
-        format!("The ping interval is {seconds} s. Reload the servers, one at a time")
-    })
+    let output = serde_json::json!({ "config": registry.config_file(), "interval_seconds": seconds });
+    global.print(&output, |_| format!("The ping interval is {seconds} s. Reload the servers, one at a time"))
 }
 
 fn websocket(global: &Global, dir: &Path, listen: Option<String>) -> Result<()> {

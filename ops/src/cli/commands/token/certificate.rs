@@ -5,9 +5,9 @@ use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
+use nodes_api::roles::AccessRole;
 use ops_install::cluster::enrol;
 use ops_present::times::this_year;
-use nodes_api::roles::AccessRole;
 use std::path::PathBuf;
 
 /// Grant access to the cluster by issuing a client certificate with a role, and a context file
