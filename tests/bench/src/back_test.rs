@@ -49,7 +49,7 @@ pub fn run(programs: &[&Path], devices: u32, days: u64, say: &dyn Fn(&str)) -> R
     let flags = format!(
         "--devices {devices} --heartbeats {heartbeats} --interval {INTERVAL_SECONDS} --incidents {INCIDENTS}"
     );
-    let made = make_log(programs[programs.len() - 1], &dir.path().join("data"), &flags)?;
+    let made = make_log(&dir.path().join("data"), &flags)?;
     let mut builds = Vec::new();
     for muster in programs {
         say(&format!("back-tests with {}", muster.display()));

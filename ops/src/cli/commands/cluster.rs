@@ -16,7 +16,6 @@ mod transfer;
 use super::backup::{self, BackupCommand};
 use super::status;
 use crate::cli::shared::answer::fields;
-use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};

@@ -3,7 +3,6 @@
 mod fleet;
 mod simulate;
 
-use crate::cli::shared::durations;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::{Args, Subcommand};

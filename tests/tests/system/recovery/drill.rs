@@ -260,7 +260,7 @@ async fn the_runbook_brings_back_the_data_and_the_fleet_from_one_off_site_copy()
     let history = number("HEARTBEATS", 0);
     let mut shell = Shell::with_time_limit(280 + history / 100);
     if !shell.run("type rclone jq >/dev/null || echo missing").is_empty() {
-        eprintln!("SKIPPED: rclone or jq is missing, so the runbook was not tested (Debian: rclone jq)");
+        testkit::skip("rclone or jq is missing, so the runbook was not tested (Debian: rclone jq)");
         return;
     }
     let mut drill = Drill::start(shell).await;

@@ -6,7 +6,6 @@ use crate::cli::shared::adoption::{
 use crate::cli::shared::back_test::{SignalOptions, back_test, back_test_from_state};
 use crate::cli::shared::back_test_text::{fullest, human_report};
 use crate::cli::shared::log_files::Files;
-use crate::cli::shared::ops_present::times::past_time;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
@@ -21,6 +20,7 @@ use nodes_client::stderr::say;
 use ops_present::exit_code::code_of;
 use ops_present::honest_fleet::HonestFleet;
 use ops_present::output::{Format, counted, joined, line, size};
+use ops_present::times::past_time;
 use ops_present::views::scenarios::{gaps, steps_in_words};
 use ops_replay::{Moment, Span};
 use ops_simulation::Rules;
