@@ -6,7 +6,6 @@ mod terminal;
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::durations;
 use crate::cli::shared::lists::Consent;
-use crate::cli::shared::lots;
 use crate::cli::shared::options::{Global, factory_dir, factory_public};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
