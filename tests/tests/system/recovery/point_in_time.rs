@@ -164,7 +164,7 @@ async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undo
         ("erased", "", true, 0),
         ("lost", "", false, 1),
         ("released", "", false, 0),
-        ("released", " --reference released", true, 1),
+        ("released", " --order released", true, 1),
     ] {
         assert_eq!(
             cluster.json(&format!("code issue --resume {name}.csv{flags}"))["duplicate"],
