@@ -61,8 +61,8 @@ async fn commands_keep_what_they_do_not_name_or_say_what_they_take() {
         let done = change(words);
         assert!(done["duplicate"] == false && done["license"]["unassigned"] == true, "{words}: {done}");
     }
-    for list in ["code list", "license list"] {
-        assert_eq!(business.json(&format!("{list} --reference order-1"))[0]["license"], license);
+    for list in ["code list --order", "license list --reference"] {
+        assert_eq!(business.json(&format!("{list} order-1"))[0]["license"], license);
     }
     change(&format!("transfer % --to {device}"));
     business.terminal_says(json!({ "play": true, "plan": "sports" })).await;
