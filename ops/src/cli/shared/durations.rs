@@ -16,6 +16,15 @@ pub(crate) fn until_from(start: Timestamp, text: &str, far_off: bool) -> Result<
     times::end(text, start, far_off).map_err(|why| usage(format!("--until: {why}")))
 }
 
+/// Refuses an end so far away that it may be a typo, unless `--allow-distant-date` confirms it.
+pub(crate) fn refuse_distant(end: Timestamp, is_allowed: bool) -> Result<()> {
+    times::plausible(end, now(), true).map_err(usage)?;
+    match times::far_off_warning(end, now()).filter(|_| !is_allowed) {
+        Some(why) => Err(usage(format!("{why}; if that is intended, add --allow-distant-date"))),
+        None => Ok(()),
+    }
+}
+
 /// Log time, if it is ahead of this host's clock. Licenses and tokens expire by it, so their durations must start there.
 pub(crate) async fn later_log_time(api: &Api) -> Option<Timestamp> {
     let status = tokio::time::timeout(std::time::Duration::from_secs(5), api.get(endpoints::STATUS)).await;

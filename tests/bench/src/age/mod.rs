@@ -96,7 +96,7 @@ async fn measure(plan: &AgePlan, heartbeats: u64, dir: &Path, say: &dyn Fn(&str)
     jobs.prepare("log index --data DATA");
     wait_until_idle(&mut node).await?;
     jobs.prepare("log checkpoint --out checkpoint");
-    let backup = "cluster backup --config cluster/nodes/1/node.toml --to backups";
+    let backup = "backup create --config cluster/nodes/1/node.toml --to backups";
     jobs.prepare(backup);
 
     jobs.ask(&node, "log prove, old entry", &format!("log prove {} --item 0", log.beats_from))?;
@@ -112,10 +112,7 @@ async fn measure(plan: &AgePlan, heartbeats: u64, dir: &Path, say: &dyn Fn(&str)
         ("replay at, half the age", format!("replay at {middle}")),
         ("replay export --since", format!("replay export --since {since}")),
         ("replay diff", format!("replay diff {since} {until}")),
-        (
-            "replay what-if --since",
-            format!("replay what-if --scenarios shipped --from-state --since {since}"),
-        ),
+        ("replay what-if --since", format!("replay what-if --rules shipped --from-state --since {since}")),
         ("log verify --since", "log verify --since checkpoint".to_owned()),
     ] {
         jobs.note(job, jobs.command(&format!("{line} --data DATA")));
