@@ -98,6 +98,25 @@ async fn many_cases_have_true_totals_pages_and_a_page_each() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn reversing_a_rule_names_the_cases_that_an_earlier_decision_keeps_in_force() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = AttackedCluster::start(dir.path(), 60, 30).await.unwrap();
+    let text = "[policy.clone]\nwhen = { flag = \"clone\" }\nsteps = [{ restrict = \"1h\" }]\n";
+    let policies = json!({ "text": text, "beyond_breaker": true, "by": "ada", "reason": "a test" });
+    let _: Done = cluster.api.post("/v1/policies", &policies).await.unwrap();
+    let visitor = Visitor::of(&cluster.api).await;
+    let open = async || cluster.api.get::<CasePage>("/v1/cases?open=true").await.unwrap().cases;
+    let case = open().await[0].case;
+    visitor.post("/act/decide", format!("case={case}&decision=upheld&reason=test")).await;
+
+    let through = cluster.api.get::<Value>("/v1/flag-groups?rule=clone").await.unwrap()["through"].take();
+    let form = format!("rule=clone&through={through}&decision=reversed&reason=test");
+    let page = visitor.get(&visitor.post("/act/flag-group", form).await).await;
+    assert_eq!(Vec::from_iter(open().await.iter().map(|it| it.case)), [case]);
+    assert!(page.contains(&format!("until you reinstate their devices: {case}")), "{page}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rule_is_shown_under_its_title() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = AttackedCluster::start(dir.path(), 200, 90).await.unwrap();

@@ -52,7 +52,7 @@ pub(in crate::api) async fn list_license_details(
     }
     let device = device.map(|name| super::devices::device_named(&state, &name)).transpose()?;
     let name = format!("license details {customer:?} {reference:?} {has_device:?} {changed_since:?}");
-    // Without these filters, cursors stay compatible with older nodes.
+    // Without these filters, cursors stay compatible with the last release.
     let name = match (&payment, one_per_customer, descending, device) {
         (None, None, None, None) => name,
         filters => format!("{name} {filters:?}"),

@@ -146,7 +146,7 @@ fn device_ids(list: &str) -> Result<Vec<DeviceId>, Refused> {
     ids.collect::<Result<_, _>>().map_err(|error| Refused::malformed(format!("query: `ids`: {error}")))
 }
 
-/// Formats newer filters for a cursor's query name. If none is set, cursors stay compatible with older nodes.
+/// Formats newer filters for a cursor's query name. If none is set, cursors stay compatible with the last release.
 fn if_given(conditions: impl std::fmt::Debug) -> String {
     Some(format!(" {conditions:?}")).filter(|text| text.contains("Some")).unwrap_or_default()
 }

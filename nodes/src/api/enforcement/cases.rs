@@ -25,7 +25,7 @@ pub(in crate::api) async fn list(
     QueryParams(query): QueryParams<CaseQuery>,
 ) -> ApiResult<CasePage> {
     let CaseQuery { open, asks, kind, rule, device, .. } = query.clone();
-    // Without a rule, the cursors of older nodes stay valid.
+    // Without a rule, the cursors of the last release stay valid.
     let name = format!("cases {open:?} {asks:?} {kind:?} {device:?}{}", rule.as_deref().unwrap_or_default());
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |projector: &Projector, case: &CaseView| {

@@ -22,7 +22,7 @@ pub(in crate::api) async fn list(
     QueryParams(query): QueryParams<HeldQuery>,
 ) -> ApiResult<HeldPage> {
     let HeldQuery { policy, kind, scenario, rule, .. } = &query;
-    // Without a rule, the cursors of older nodes stay valid.
+    // Without a rule, the cursors of the last release stay valid.
     let name = format!("held {policy:?} {kind:?} {scenario:?}{}", rule.as_deref().unwrap_or_default());
     let rules = || rule.iter().chain(scenario);
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;

@@ -25,7 +25,7 @@ pub(in crate::api) async fn list(
     QueryParams(query): QueryParams<BatchQuery>,
 ) -> ApiResult<CodePage> {
     let BatchQuery { reseller, descending, after, limit } = query;
-    // Without filters, cursors stay compatible with older nodes.
+    // Without filters, cursors stay compatible with the last release.
     let name = match (&reseller, descending) {
         (None, None) => "codes".to_owned(),
         conditions => format!("codes {conditions:?}"),

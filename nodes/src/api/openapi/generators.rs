@@ -131,9 +131,8 @@ fn add_dry_run(operation: &mut Value) {
         "name": DRY_RUN,
         "in": "query",
         "required": false,
-        "description": "Write nothing, and respond with 202 and what the request would affect. Older nodes ignore this \
-            parameter and perform the write. A body field with the same name has the same effect, and older \
-            nodes reject it",
+        "description": "Write nothing, and respond with 202 and what the request would affect. A body field with \
+            the same name has the same effect",
         "schema": { "type": "boolean" },
     });
     let confirmed = json!({

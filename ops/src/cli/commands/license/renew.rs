@@ -9,9 +9,9 @@ use clap::Args;
 use events::ids::{LicenseId, LogIndex};
 use events::time::Timestamp;
 use nodes_api::endpoint::Address;
-use nodes_api::{LicenseDone, MIN_INDEX, RefusalCode, RenewLicense, endpoints};
+use nodes_api::{LicenseDone, MIN_INDEX, RenewLicense, endpoints};
 use nodes_client::Api;
-use nodes_client::exit::{REFUSED, coded, refusal_of, usage};
+use nodes_client::exit::{REFUSED, coded, usage};
 use ops_present::exit_code::code_of;
 use ops_present::interrupt::Interrupt;
 use ops_present::times::{self, Unit, now};
@@ -128,10 +128,8 @@ async fn extend(
 async fn after_unpaid_time(api: &Api, license: LicenseId, from: Timestamp, millis: u64) -> Result<Timestamp> {
     let payments = match api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await {
         Ok(details) => details.payments,
-        // Older nodes have no ledgers.
-        Err(error) if code_of(&error) == REFUSED || refusal_of(&error) == Some(RefusalCode::NotFound) => {
-            Vec::new()
-        }
+        // Some roles may not read the ledger.
+        Err(error) if code_of(&error) == REFUSED => Vec::new(),
         Err(error) => return Err(error),
     };
     let periods =

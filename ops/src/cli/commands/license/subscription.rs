@@ -134,7 +134,6 @@ pub(super) async fn pause(global: &Global, api: &Api, arguments: PauseArguments)
 
 /// Whoever resumes a license may know only one of its holds.
 pub(super) async fn ask_about_holds(api: &Api, license: LicenseId) -> Result<()> {
-    // Older nodes lack this route.
     if Confirmation::current() == Confirmation::AtTerminal
         && let Ok(mut details) = api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await
     {
@@ -151,7 +150,6 @@ pub(super) async fn ask_about_holds(api: &Api, license: LicenseId) -> Result<()>
 
 pub(super) async fn undo(global: &Global, api: &Api, arguments: UndoArguments) -> Result<()> {
     let UndoArguments { license, change: index, signature: Signature { reason, by } } = arguments;
-    // Older nodes lack this route.
     if let Ok(details) = api.get(endpoints::SHOW_LICENSE_DETAILS.at(license)).await
         && let Some(change) = index.or(details.undoable).filter(|it| details.undo_needs_v2(*it))
     {
