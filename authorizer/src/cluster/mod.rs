@@ -15,7 +15,7 @@ use nodes_api::{
     RotateAuthorizerKeys, UsageReceipt, UsageReport, VIOLATIONS_MAX, endpoints, trust_bundle_checksum,
 };
 use nodes_client::Api;
-use nodes_client::exit::{UNREACHABLE, coded, refusal_of};
+use nodes_client::exit::refusal_of;
 use platform::clock::Clock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -65,12 +65,11 @@ impl Follower {
     pub async fn step(&mut self) -> Result<bool> {
         let query = FeedQuery { cursor: self.cursor.clone() };
         let mut page: AuthorizationPage =
-            self.api.get(endpoints::FOLLOW_AUTHORIZATIONS.with(&query)).await.map_err(|error| {
-                if refusal_of(&error) == Some(RefusalCode::Malformed) {
+            self.api.get(endpoints::FOLLOW_AUTHORIZATIONS.with(&query)).await.inspect_err(|error| {
+                if refusal_of(error) == Some(RefusalCode::Malformed) {
                     // The cursor was issued by a different version.
                     self.cursor = None;
                 }
-                explain(error)
             })?;
         ensure!(self.api.old_state().is_none(), "no node with a quorum is reachable");
         if let Some(generation) = page.generation().filter(|generation| self.replaced.contains(generation)) {
@@ -121,7 +120,7 @@ impl Follower {
 
 /// Fetches the keys, which also checks the login.
 pub async fn fetch_keys(api: &Api, cluster: ClusterId) -> Result<AuthorizerKeys> {
-    let keys: AuthorizerKeys = api.get(endpoints::AUTHORIZER_KEYS).await.map_err(explain)?;
+    let keys: AuthorizerKeys = api.get(endpoints::AUTHORIZER_KEYS).await?;
     ensure!(
         keys.cluster == cluster,
         "the nodes belong to cluster {}, but the context names {cluster}",
@@ -146,7 +145,7 @@ pub async fn fetch_unknown_plans(
 
 /// Needs the role `admin`.
 pub async fn rotate_keys(api: &Api, request: &RotateAuthorizerKeys) -> Result<Done> {
-    api.post(endpoints::ROTATE_AUTHORIZER_KEYS, request).await.map_err(explain)
+    api.post(endpoints::ROTATE_AUTHORIZER_KEYS, request).await
 }
 
 /// Sends a usage report, in parts if it is long. A failed report is not retried, because an ongoing attack appears in the
@@ -159,7 +158,7 @@ pub async fn send_report(api: &Api, report: &UsageReport) -> Result<UsageReceipt
             sessions,
             ..*report
         };
-        api.post(endpoints::REPORT_USAGE, &part).await.map_err(explain).context("sending a usage report")
+        api.post(endpoints::REPORT_USAGE, &part).await.context("sending a usage report")
     };
     let mut parts = report.violations.chunks(VIOLATIONS_MAX);
     let mut total = send(parts.next().unwrap_or_default(), report.sessions.clone()).await?;
@@ -171,17 +170,7 @@ pub async fn send_report(api: &Api, report: &UsageReport) -> Result<UsageReceipt
     Ok(total)
 }
 
-/// Sends the status to every node. Failures are ignored, because the feed already reports connection problems, and nodes
-/// before 0.3.0 do not have the route.
+/// Sends the status to every node. Failures are ignored, because the feed already reports connection problems.
 pub async fn send_status(api: &Api, status: &AuthorizerStatus, within: Duration) {
     api.notify_each(endpoints::REPORT_AUTHORIZER_STATUS, status, within).await;
-}
-
-fn explain(error: anyhow::Error) -> anyhow::Error {
-    match refusal_of(&error) {
-        Some(RefusalCode::NotFound) => {
-            coded(UNREACHABLE, "the node is older than muster 0.2.0; upgrade all nodes first")
-        }
-        _ => error,
-    }
 }

@@ -34,7 +34,6 @@ pub use authorizer::usage::usage_entries;
 pub use http::serve::{TlsFiles, serve_https};
 pub use log::live::UNBUFFERED;
 pub use monitoring::early_health::EarlyHealth;
-pub use monitoring::health_issues::troubles_in;
 
 use crate::bus::{BusHealth, UsedServer};
 use crate::clock_guard::ClockGuard;
@@ -45,6 +44,7 @@ use crate::leader::automation::AutomationSwitch;
 use crate::leader::checkpoint_signer::CheckpointSigner;
 use crate::leader::generation::Generations;
 use crate::leader::home::LeadershipHold;
+use crate::leader::levels::MemberLevels;
 use crate::network_databases::NetworkDatabases;
 use crate::peers::watch::PeerReports;
 use crate::peers::{PeerCounters, PeerTransport, Roster};
@@ -117,6 +117,7 @@ pub struct ApiDeps {
     pub webhooks: WebhookReadings,
     /// Signs checkpoints of the log.
     pub checkpoint_signer: Arc<CheckpointSigner>,
+    pub levels: Arc<MemberLevels>,
     /// The history on this node's disk, for proofs.
     pub history: Arc<NodeHistory>,
     pub past_changes: PastChanges,

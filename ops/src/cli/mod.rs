@@ -1,5 +1,5 @@
 //! The command line: a noun, then a verb. This module parses it and dispatches to `commands`. Every command accepts
-//! `--json`. A name from an earlier release stays as a hidden alias.
+//! `--json`.
 
 mod commands;
 mod help;
@@ -153,7 +153,6 @@ enum Command {
 }
 
 pub use ops_install::host::node_health::HEALTH_WITHIN;
-pub use spellings::resolve_alias;
 
 /// How long the process waits at exit for unfinished tasks, such as a node that is still reading its log.
 const ABANDONED_WITHIN: Duration = Duration::from_secs(2);
@@ -192,7 +191,7 @@ fn run_command() -> ExitCode {
     if !global.json {
         say(&format!("muster: {}", exit::in_words(&error)));
     } else if !exit::is_answered(&error) {
-        let refusal = exit::reported_refusal(&error).map(|known| name_of(&known));
+        let refusal = exit::refusal_of(&error).map(|known| name_of(&known));
         let refusal = refusal.or_else(|| Some(error.downcast_ref::<AnyRefusal>()?.code.clone()));
         let _ = global
             .answer(fields! { ok: false, error: exit::in_words(&error), exit_code: code, code: refusal }, "");

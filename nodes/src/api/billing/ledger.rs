@@ -1,13 +1,13 @@
 //! Payments, refunds, holds and cancellations.
 
-use super::commit::{ListRow, Target, commit_list, require_ready};
+use super::commit::{ListRow, Target, commit_list};
 use super::creation::required;
 use crate::api::ApiState;
 use crate::api::http::extract::Write;
 use crate::api::http::freshness::expected_future;
+use crate::api::http::freshness::require_current;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes;
-use crate::api::writes::levels;
 use crate::api::writes::write::author_and_reason;
 use events::ids::LicenseId;
 use events::time::Timestamp;
@@ -18,7 +18,7 @@ use nodes_api::billing::{
     RefundPayment, SetCancellation,
 };
 use nodes_api::{ROWS_MAX, SwitchLicense, UndoLicenseChange, UseCode};
-use projector::{Decline, features};
+use projector::Decline;
 
 /// A month in milliseconds, sent by mistake, exceeds this.
 const CREDIT_SECONDS_MAX: u64 = 25 * 366 * 86_400;
@@ -28,20 +28,17 @@ pub(in crate::api) async fn record_payment(
     Write { body, caller, key, .. }: Write<RecordPayment>,
 ) -> ApiResult<LicenseChanged> {
     let RecordPayment { reference, starts, until, endless, credit_seconds, plan, goodwill, trial, .. } = body;
-    let change = payment(
-        &target.state,
-        PaymentRow {
-            license: target.license,
-            reference,
-            starts,
-            until,
-            endless,
-            credit_seconds,
-            plan,
-            goodwill,
-            trial,
-        },
-    )?;
+    let change = payment(PaymentRow {
+        license: target.license,
+        reference,
+        starts,
+        until,
+        endless,
+        credit_seconds,
+        plan,
+        goodwill,
+        trial,
+    })?;
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 
@@ -51,13 +48,13 @@ pub(in crate::api) async fn record_payments(
 ) -> ApiResult<LicenseResults> {
     Refused::unless_some("payments", "payments", body.payments.len(), ROWS_MAX)?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    require_ready(&state).await?;
+    require_current(&state).await?;
     let actor = caller.actor(&state);
     let row = |row: PaymentRow| {
         let license = row.license;
         let event = LedgerChanged {
             license,
-            change: payment(&state, row)?,
+            change: payment(row)?,
             actor: actor.clone(),
             by: by.clone(),
             reason: reason.clone(),
@@ -204,12 +201,9 @@ pub(in crate::api) fn ledger_change_of(
     })
 }
 
-fn payment(state: &ApiState, row: PaymentRow) -> Result<LedgerChange, Refused> {
+fn payment(row: PaymentRow) -> Result<LedgerChange, Refused> {
     let reference = required("reference", row.reference)?;
     let plan = row.plan.map(|plan| codes::short("plan", plan)).transpose()?;
-    if row.trial {
-        levels::require(state, features::TRIALS, "`trial`")?;
-    }
     let has_terms = plan.is_some() || row.goodwill;
     match (row.until, row.endless, row.credit_seconds) {
         _ if row.trial && (plan.is_none() || row.until.is_none()) => {

@@ -10,7 +10,7 @@ use crate::api::http::limits::LargeBodyPermit;
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::log::history::with_history;
 use crate::api::writes::write::{author_and_reason, commit, commit_unless_changed};
-use crate::api::writes::{levels, write_guard};
+use crate::api::writes::write_guard;
 use crate::history::{HistoryError, HistoryReader, apply};
 use axum::Json;
 use axum::extract::Extension;
@@ -35,7 +35,6 @@ pub(in crate::api) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<
     Json(state.read(|projector| {
         // Other nodes may answer the auth callout.
         available.login_addresses = state.deps.config.nats.gate || projector.knows_addresses();
-        available.infers_fixed_lines = projector.has_level(projector::features::INFERRED_FIXED_LINES);
         let mut standings = standings(projector, &available);
         if let (Some(adopted), Some(set)) = (&mut standings.adopted, projector.scenarios()) {
             match client_level(&heads) {
@@ -82,22 +81,6 @@ pub(in crate::api) async fn adopt(
     Write { body: adopt, caller, key, .. }: Write<AdoptScenarios>,
 ) -> ApiResult<Done> {
     let (set, kept) = read(&state, &heads, &adopt.text)?;
-    if set.is_newer_than(13) {
-        levels::require(&state, 14, "a rule without `raises`, or with a newer signal or field")?;
-    }
-    if set.is_newer_than(14) {
-        levels::require(
-            &state,
-            15,
-            "a rule with a newer field, signal or value, such as `title`, `service_over_share` or `imported`",
-        )?;
-    }
-    if set.needs_level_12() {
-        levels::require(&state, 12, "a rule on a `service_…` signal")?;
-    }
-    if set.needs_level_11() {
-        levels::require(&state, 11, "a rule with `tell_customer`, `known`, `share` or another newer field")?;
-    }
     if set.len() == kept.len() {
         let why = "the set contains no rule, so nothing would be detected";
         return Err(Refused::new(RefusalCode::Malformed, why, "include the rules that should be active"));
@@ -194,9 +177,6 @@ pub(in crate::api) async fn allow(
     Write { body: allow, caller, key, .. }: Write<AllowSubject>,
 ) -> ApiResult<Done> {
     let subject = subjects::read(&state, &allow.subject)?;
-    if !subject.is_released() {
-        levels::require(&state, 14, "an exemption for this kind of subject")?;
-    }
     let unknown = allow.until.and_then(|_| state.read(|projector| projector.unknown_name(&subject)));
     if let Some(why) = unknown {
         let what_to_do = "write the name as it appears in flags and in `muster device explain`";

@@ -14,14 +14,11 @@ use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::FlagKind;
 use events::vocabulary::{CaseDecided, Event, StepApproved, StepRejected};
 use nodes_api::{
-    CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, StepDecision,
+    CASES_MAX, CaseDetail, CasePage, CaseQuery, DecideCases, DecidedCase, DecidedCases, Done, StepDecision,
 };
 use projector::names::same;
 use projector::view::FlagSubject;
 use projector::{CaseStatus, CaseView, Decline, Outcome, Projector};
-
-/// The most cases that one request may decide.
-const CASES_MAX: usize = 1000;
 
 pub(in crate::api) async fn list(
     state: ApiState,

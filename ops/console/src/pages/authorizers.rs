@@ -4,9 +4,7 @@ use super::parts::table;
 use maud::{Html, html};
 use nodes_api::AuthorizerView;
 use ops_present::output::or_dash;
-use ops_present::views::authorizers::{
-    USAGE_ONLY_NOTE, allowed, is_shadow, last_contact, refused, shadow_summary,
-};
+use ops_present::views::authorizers::{allowed, is_shadow, last_contact, refused, shadow_summary};
 
 const COLUMNS: [&str; 7] = [
     "Authorizer",
@@ -28,10 +26,7 @@ pub(super) fn panel(authorizers: &[AuthorizerView]) -> Html {
                 @for authorizer in authorizers {
                     @if let Some(summary) = shadow_summary(authorizer) { p { strong { (authorizer.name()) } " " (summary) "." } }
                 }
-                p.quiet {
-                    "Requests are counted since each authorizer started."
-                    @if authorizers.iter().any(|authorizer| authorizer.requests.is_none()) { " " (USAGE_ONLY_NOTE) }
-                }
+                p.quiet { "Requests are counted since each authorizer started." }
             }
         }
     }

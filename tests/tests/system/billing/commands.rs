@@ -26,11 +26,11 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
     assert_eq!(ends.map(|end| status("set", &format!("--add-on kids {end}"))), [0, 2, 2, 0]);
     assert_eq!(change("set", "--remove-add-on kids")["entitlements"], json!(["tv"]));
     assert_eq!(days(change("hold", "pause --from 2d --for 5d")), 65);
-    business.json("code issue --count 1 --top-up --plan sports --for 10d --reference card --out card.csv");
-    let codes = business.json("code list --reference card").to_string();
+    business.json("code issue --count 1 --top-up --plan sports --for 10d --order card --out card.csv");
+    let codes = business.json("code list --order card").to_string();
     let code = codes.split('"').find(|text| text.starts_with("lic_")).unwrap();
     assert_eq!(status("pay", &format!("--code {code}")), 1, "the code is for another plan");
-    assert_eq!(business.json("code list --reference card").to_string(), codes);
+    assert_eq!(business.json("code list --order card").to_string(), codes);
     assert_eq!(days(change("pay", &format!("--code {code} --yes"))), 75);
     assert_eq!(change("set", "--plan sports")["plan"], "sports");
     assert_eq!(change("set", "--add-on films")["add_ons"], json!(["films"]));
@@ -38,6 +38,23 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
     assert_eq!(change("set", "--remove-add-on films")["add_ons"], json!(["news"]));
     assert_eq!(change("set", "--customer C-2")["customer"], "C-2");
     assert_eq!(change("cancellation", "--now")["term"]["status"], "cancelled");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_payment_that_ends_centuries_away_needs_a_flag() {
+    let business = Business::start(&tests::programs().agent).await;
+    let created = business.json("license create --reference S-1 --customer C-1 --plan basic --reason new");
+    let id = created["license"]["license"].as_str().unwrap();
+    let payments = || business.json(&format!("license statement {id}"))["payments"].as_array().unwrap().len();
+    let times =
+        ["--until 2927-01-31", "--from today --for 99999d", "--credit 99999d", "--from 2927-01-01 --endless"];
+    for (number, time) in times.into_iter().enumerate() {
+        let pay = format!("license pay {id} --reference invoice-{number} {time} --reason test --yes");
+        assert_eq!((business.run(&pay).code, payments()), (2, number), "{time}");
+        let allowed = business.run(&format!("{pay} --allow-distant-date"));
+        assert_eq!((allowed.code, payments()), (0, number + 1), "{}", allowed.stderr);
+        assert!(!allowed.stderr.contains("years from now"), "{}", allowed.stderr);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -142,7 +142,7 @@ pub async fn sell(api: &Api, reseller: &str) -> Option<LogIndex> {
 }
 
 pub fn reports(status: &Status, trouble: &HealthIssue) -> bool {
-    status.troubles.iter().flatten().any(|it| it.code == trouble.code)
+    status.troubles.iter().any(|it| it.code == trouble.code)
 }
 
 impl Site {
@@ -157,7 +157,7 @@ impl Site {
     /// Step 2 of the runbook.
     pub async fn replacement(&self, name: &str, nodes: u8) -> Site {
         let hosts: String = (1..=nodes).map(|at| format!(" --host 127.0.0.{at}")).collect();
-        self.json(&format!("cluster replace --dir {} --out {name}{hosts} {}", self.name, free_ports()));
+        self.json(&format!("backup replace --dir {} --out {name}{hosts} {}", self.name, free_ports()));
         let site = Site::open(&self.root, name, (self.link.address, self.link.server)).await;
         site.edit_configs(|text| text.replace(&format!("/{}/hook", self.name), &format!("/{name}/hook")));
         site
@@ -259,12 +259,12 @@ impl Site {
 
     /// The command that backs up the first node.
     pub fn backup(&self, to: &str) -> String {
-        format!("cluster backup --config {} --to {to}", self.config(self.ids()[0]))
+        format!("backup create --config {} --to {to}", self.config(self.ids()[0]))
     }
 
     /// The command that restores the first node.
     pub fn restore_first(&self, options: &str) -> String {
-        format!("cluster restore --config {} --until latest {options}", self.config(self.ids()[0]))
+        format!("backup restore --config {} --until latest {options}", self.config(self.ids()[0]))
     }
 
     /// Restores every node, and returns the last report.
@@ -272,8 +272,8 @@ impl Site {
     pub fn restore(&self, options: &str) -> Value {
         let mut report = Value::Null;
         for node in self.ids() {
-            report = self
-                .json(&format!("cluster restore --config {} --until latest {options}", self.config(node)));
+            report =
+                self.json(&format!("backup restore --config {} --until latest {options}", self.config(node)));
         }
         report
     }
@@ -290,7 +290,7 @@ impl Site {
     /// Starts the stopped nodes, and waits until all are ready.
     pub async fn start(&mut self) {
         self.boot();
-        let is_ready = |status: &Status| status.troubles.iter().flatten().all(|it| it.not_ready.is_none());
+        let is_ready = |status: &Status| status.troubles.iter().all(|it| it.not_ready.is_none());
         self.until("it is ready", |all| common_leader(all, all.len()).is_some() && all.iter().all(is_ready))
             .await;
     }
@@ -322,12 +322,12 @@ impl Site {
     }
 
     pub fn has_sale(&self, reseller: &str) -> bool {
-        self.json("code resellers").to_string().contains(&format!("\"{reseller}\""))
+        self.json("code list --resellers").to_string().contains(&format!("\"{reseller}\""))
     }
 
-    /// The resellers of the sales that `cluster fence writes` lists.
+    /// The resellers of the sales that `backup fence writes` lists.
     pub fn unshared_sales(&self, options: &str) -> Option<Vec<String>> {
-        let ran = self.run(&format!("cluster fence writes --json --data {} {options}", self.data()));
+        let ran = self.run(&format!("backup fence writes --json --data {} {options}", self.data()));
         let report: Value = serde_json::from_str(&ran.stdout).ok()?;
         let writes = report["writes"].as_array()?.iter();
         Some(writes.filter_map(|it| Some(it["event"]["data"]["reseller"].as_str()?.to_owned())).collect())

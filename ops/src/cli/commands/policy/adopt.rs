@@ -7,7 +7,7 @@ use crate::cli::shared::adoption::{
 use crate::cli::shared::lots;
 use crate::cli::shared::options::{Global, Signature};
 use crate::cli::shared::rule_files::read_policies;
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
@@ -35,7 +35,7 @@ const HISTORY_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Args)]
 pub(crate) struct TestArguments {
     /// Skip the tests against history and the simulated legitimate fleet
-    #[arg(long = "skip-tests", alias = "blind")]
+    #[arg(long = "skip-tests")]
     blind: bool,
     /// Back-test from this time (7d, 2026-11-22), with no time limit [default: 30d, if a node can finish within 10
     /// seconds]
@@ -154,7 +154,7 @@ async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result
     let (api, asked) =
         (api.patient(), TryScenarios { since: since.or(Some(lately)), text, policies: rules.policies });
     let tested = api.post_once(endpoints::BACK_TEST, &asked);
-    let report: BackTestReport = match since {
+    Ok(match since {
         Some(_) => tested.await?,
         None => tokio::time::timeout(HISTORY_WITHIN, tested).await.map_err(|_| {
             anyhow!(
@@ -162,10 +162,7 @@ async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result
                 HISTORY_WITHIN.as_secs()
             )
         })??,
-    };
-    // Older nodes report this condition as `through == 0`.
-    ensure!(report.through > 0, "the node lacks the oldest entries of its log");
-    Ok(report)
+    })
 }
 
 fn planned(

@@ -15,7 +15,7 @@ use nodes_api::{
     TryScenarios, UNTESTED, endpoints,
 };
 use nodes_client::Api;
-use nodes_client::exit::{REFUSED, in_words, refusal_of, refused};
+use nodes_client::exit::{in_words, refusal_of, refused};
 use nodes_client::stderr::say;
 use ops_present::exit_code::code_of;
 use ops_present::honest_fleet::HonestFleet;
@@ -41,7 +41,7 @@ const REWORDED_SHOWN: usize = 3;
 #[command(mut_arg("reason", |reason| reason.required(false).default_value("adopted")))]
 pub(crate) struct AdoptionArguments {
     /// Skip the tests against history and the simulated legitimate fleet
-    #[arg(long = "skip-tests", alias = "blind")]
+    #[arg(long = "skip-tests")]
     blind: bool,
     /// Run the tests and show what would change, without adopting anything
     #[arg(long, conflicts_with = "blind")]
@@ -178,11 +178,6 @@ async fn test(
     let asked = TryScenarios { since: how.since, text: Some(set.text()), policies: None };
     // Send the request only once, so that only one node reads its entire log.
     let error = match api.patient().post_once(endpoints::BACK_TEST, &asked).await {
-        // Older nodes respond this way if they lack the beginning of their log.
-        Ok(BackTestReport { through: 0, .. }) => {
-            let why = format!("nothing was tested: the node lacks the oldest entries of its log; {UNTESTED}");
-            refused(REFUSED, Some(RefusalCode::Declined), why)
-        }
         Ok(report) => return Ok((Some(report), None)),
         Err(error) => error,
     };
