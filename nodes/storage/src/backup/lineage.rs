@@ -1,6 +1,7 @@
 //! Finds the generations in a log, and the entry after which each one branched off.
 
-use super::plan::{READ_BYTES, events_of};
+use super::left_out::events_of;
+use super::plan::READ_BYTES;
 use super::rebuild::TERMS_APART;
 use crate::node_history::NodeHistory;
 use crate::view::LogEntry;

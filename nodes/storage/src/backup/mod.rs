@@ -18,7 +18,7 @@
 //! | `identity`, `lineage` | Identify the history in a backup |
 //! | `find` | Selects the backup to restore |
 //! | `theft` | Finds evidence that the keyring was stolen |
-//! | `plan`, `sources` | Determine what a restore keeps and what it omits |
+//! | `plan`, `sources`, `recovery_point`, `left_out` | Determine what a restore keeps and what it omits |
 //! | `undone`, `undone_scan`, `offshoot`, `repeat` | List the security changes that a restore undoes, and repeat the selected ones |
 //! | `restore` | Copies a backup's files back |
 //! | `rebuild` | Writes a new log from a backup, for any node and up to any entry |
@@ -30,12 +30,14 @@ mod error;
 pub(crate) mod files;
 mod find;
 mod identity;
+mod left_out;
 mod lineage;
 mod listing;
 mod offshoot;
 mod physical_disks;
 mod plan;
 mod rebuild;
+mod recovery_point;
 mod repeat;
 mod restore;
 mod sound;
@@ -50,9 +52,10 @@ pub use destinations::Destinations;
 pub use error::BackupError;
 pub use find::BackupCatalog;
 pub use identity::HistoryIdentity;
+pub use left_out::{LeftOut, events_of, name_of_change};
 pub use lineage::LineageScan;
 pub use offshoot::Offshoot;
-pub use plan::{LeftOut, RestorePlan, RestoreRequest, RestoreTarget, events_of, name_of_change};
+pub use plan::{RestorePlan, RestoreRequest, RestoreTarget};
 pub use rebuild::{NewMembership, REBUILD_TERMS, TERMS_APART, rebuild};
 pub use repeat::next_repeat;
 pub use restore::{

@@ -1,6 +1,7 @@
 //! Plans a restore: determines what it keeps and what it omits, without changing anything.
 
 use super::find::node_folders_in;
+use super::left_out::LeftOut;
 use super::lineage::LineageScan;
 use super::offshoot::Offshoot;
 use super::restore::archives_set_aside;
@@ -11,23 +12,18 @@ use crate::history_record::HistoryRecord;
 use crate::replay_snapshots::PointFile;
 use crate::snapshot_file::StoredSnapshot;
 use crate::view::LogEntry;
-use events::batch::{access, split_stamp};
 use events::ids::{Generation, LogIndex, NodeId};
 use events::log::horizon::Horizon;
 use events::log::merkle::Frontier;
-use events::log::record::{EntryBody, LogPosition};
+use events::log::record::LogPosition;
 use events::log::takeover::Lineage;
 use events::time::Timestamp;
-use events::vocabulary::Event;
-use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 /// Bytes of entries that are read at once.
 pub(super) const READ_BYTES: usize = 4 * 1024 * 1024;
-/// The last entries of a backup are read for their time, and for changes of members that its files do not show yet.
-const RECENT_ENTRIES: LogIndex = 1_000;
 
 /// Where the restored log ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,15 +52,6 @@ pub struct RestoreRequest<'a> {
     pub keeps_generation: bool,
     /// The newest keyring is lost, so archives are read only as far as this one decrypts them.
     pub allows_old_keyring: bool,
-}
-
-/// Entries after the recovery point that still exist.
-#[derive(Clone, Debug, Default, Serialize)]
-pub struct LeftOut {
-    pub last_index: LogIndex,
-    pub until: Timestamp,
-    /// The number of events by their name, without routine ones such as heartbeats.
-    pub changes: BTreeMap<String, u64>,
 }
 
 pub struct RestorePlan<'a> {
@@ -99,7 +86,7 @@ pub struct RestorePlan<'a> {
     /// The backup's horizon.
     pub horizon: Option<Horizon>,
     /// What replaces the snapshot if the log lacks its beginning: a replay snapshot with its entry, or else the horizon.
-    point: Option<(PointFile, LogPosition, Frontier)>,
+    pub(super) point: Option<(PointFile, LogPosition, Frontier)>,
     /// The backup and the sources that continue it, each with the last entry that is read from it.
     pub(super) parts: Vec<(HistorySource, LogIndex)>,
     /// Still later entries of this history, which follow damage or lack a record of their commit.
@@ -270,7 +257,7 @@ impl<'a> RestorePlan<'a> {
     }
 
     /// The last entry that any source provides.
-    fn end(&self) -> LogIndex {
+    pub(super) fn end(&self) -> LogIndex {
         self.parts.last().map_or(self.backup.summary.last_index, |(_, last)| *last)
     }
 
@@ -331,160 +318,4 @@ impl<'a> RestorePlan<'a> {
         }
         Ok(())
     }
-
-    /// Reads the history, and finds the last entry to keep.
-    fn cut(&mut self, target: RestoreTarget, progress: ReportProgress<'_>) -> Result<(), BackupError> {
-        let backup_end = self.backup.summary.last_index;
-        let end = self.end();
-        let recent = backup_end.saturating_sub(RECENT_ENTRIES);
-        let (mut next, until_index, until_time) = match target {
-            RestoreTarget::BackupFiles => (recent, backup_end, None),
-            RestoreTarget::Latest => (0, end, None),
-            RestoreTarget::Index(wanted) if wanted > end => {
-                return Err(BackupError::BeyondEnd { wanted, last: end });
-            }
-            RestoreTarget::Index(index) => (0, index, None),
-            RestoreTarget::Time(time) => (0, end, Some(time)),
-        };
-        self.base = self.horizon.as_ref().map(Horizon::position);
-        next = next.max(self.first_index());
-        let (mut stamp, mut expected, mut first_after_gap) = (Timestamp::ZERO, self.first_index(), None);
-        for (source, last) in &self.parts {
-            let history = source.history();
-            while next <= *last {
-                let entries = history.range(next, READ_BYTES)?;
-                next = match entries.last() {
-                    Some(entry) => entry.at.index.min(*last) + 1,
-                    None => source.first_from(next + 1).unwrap_or(LogIndex::MAX).min(last + 1),
-                };
-                for entry in entries.iter().take_while(|entry| entry.at.index <= *last) {
-                    stamp = stamp.max(entry.stamp().unwrap_or_default());
-                    if entry.at.index > until_index || until_time.is_some_and(|until| stamp > until) {
-                        self.left_out.get_or_insert_default().add(entry, stamp);
-                        continue;
-                    }
-                    if std::mem::replace(&mut expected, entry.at.index + 1) != entry.at.index {
-                        first_after_gap = Some(entry.at);
-                    }
-                    (self.last, self.recovery_point) = (entry.at, stamp);
-                    if entry.at.index > self.named_through {
-                        self.only_in_survivors.add(entry, stamp);
-                    }
-                    let events = if entry.at.index >= recent { events_of(entry) } else { Vec::new() };
-                    self.removed_members.extend(events.iter().filter_map(|event| match event {
-                        Event::MemberRemoved(removed) => Some(removed.node),
-                        _ => None,
-                    }));
-                }
-                progress(next, end + 1);
-            }
-        }
-        self.snapshot = self.backup.snapshot_index();
-        if target == RestoreTarget::BackupFiles {
-            self.last.index = backup_end;
-            return Ok(());
-        }
-        if self.recovery_point == Timestamp::ZERO {
-            return Err(self
-                .horizon
-                .as_ref()
-                .map_or(BackupError::BeforeBeginning, |it| BackupError::Expired(it.expired())));
-        }
-        self.snapshot = self.snapshot.filter(|index| *index <= self.last.index);
-        if until_time.is_none() && self.last.index != until_index {
-            return Err(BackupError::NoSnapshot { first: until_index + 1, last: until_index });
-        }
-        if let Some(first) = first_after_gap {
-            self.begin_at(first);
-        }
-        self.choose_state()
-    }
-
-    /// The entries before `first` are missing. The log must know the term of the entry after which it begins.
-    fn begin_at(&mut self, first: LogPosition) {
-        let before = |own: &HistorySource| {
-            own.purge_floor()
-                .filter(|floor| floor.index + 1 == first.index)
-                .or_else(|| own.position_before(first.index))
-        };
-        self.base = self.parts.first().and_then(|(own, _)| before(own)).or(Some(first));
-    }
-
-    /// A log without its beginning needs a state from within it.
-    fn choose_state(&mut self) -> Result<(), BackupError> {
-        let Some(base) = self.base.filter(|base| self.snapshot < Some(base.index)) else { return Ok(()) };
-        let points = self.backup.replay_snapshots();
-        let usable = |point: PointFile| {
-            let entry = self.entries(point.name.index).next()?.ok()?;
-            let open = points.open(&point).and_then(|open| open.bound_to(&entry)).ok()?;
-            open.check().ok().map(|()| (point, entry.at, open.binding.tree))
-        };
-        let newest = points
-            .list(self.last.index)
-            .into_iter()
-            .rev()
-            .filter(|it| it.name.index >= base.index)
-            .find_map(usable);
-        (self.snapshot, self.point) = (None, newest);
-        match self.point.is_some() || self.horizon.as_ref().is_some_and(|it| it.index == base.index) {
-            true => Ok(()),
-            false => Err(BackupError::NoSnapshot { first: base.index + 1, last: self.last.index }),
-        }
-    }
-}
-
-impl LeftOut {
-    pub fn add(&mut self, entry: &LogEntry, stamp: Timestamp) {
-        (self.last_index, self.until) = (entry.at.index, stamp);
-        for name in events_of(entry).iter().filter_map(name_of_change) {
-            *self.changes.entry(name).or_default() += 1;
-        }
-    }
-}
-
-/// Returns `None` for routine events, which the cluster and its terminals generate again on their own.
-#[must_use]
-pub fn name_of_change(event: &Event) -> Option<String> {
-    match event {
-        Event::DeviceActivated(activated) if activated.code.is_none() => None,
-        Event::OperationOrdered(order) => Some(format!("{} ({})", event.name(), order.kind)),
-        Event::Tick(_)
-        | Event::CheckpointSigned(_)
-        | Event::SessionResumed(_)
-        | Event::AbilitiesSeen(_)
-        | Event::BundleVersionSeen(_)
-        | Event::LotFileSeen(_)
-        | Event::KeyringChanged(_)
-        | Event::SegmentBoundary(_)
-        | Event::ClockJumpDoubted(_)
-        | Event::ChangesRepeated(_)
-        | Event::LostImportsAllowed(_)
-        | Event::HorizonAdvanced(_)
-        | Event::ConnectionSeen(_)
-        | Event::NetworksDescribed(_)
-        | Event::CustomerKeySet(_)
-        | Event::HeartbeatObserved(_)
-        | Event::SpoolDrained(_)
-        | Event::RejectionSummary(_)
-        | Event::OperationSettled(_)
-        | Event::SecretsRewrapped(_)
-        | Event::ConnectionsLeaked(_)
-        | Event::UsageReported(_)
-        | Event::ServiceAddressesSeen(_)
-        | Event::RequestKeyed(_)
-        | Event::WriteKeyed(_)
-        | Event::WriteConditioned(_)
-        | Event::WriteAttributed(_)
-        | Event::WriteListed(_)
-        | Event::WriteScoped(_)
-        | Event::WriteGuarded(_) => None,
-        other => Some(other.name().to_owned()),
-    }
-}
-
-#[must_use]
-pub fn events_of(entry: &LogEntry) -> Vec<Event> {
-    let EntryBody::Batch(payload) = &entry.body else { return Vec::new() };
-    let batch = split_stamp(payload).and_then(|(_, batch)| access(batch));
-    batch.map(|batch| batch.decode_events().flatten().collect()).unwrap_or_default()
 }

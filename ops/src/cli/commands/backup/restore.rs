@@ -1,37 +1,20 @@
-//! `muster backup restore`: checks the preconditions, shows what will be kept and lost, and restores a node's data
-//! directory.
+//! `muster backup restore`: reads the arguments, and chooses the backup.
 
-use super::create::{BackupReport, load, with_code, with_progress};
-use super::restore_losses::refuse_avoidable_loss;
-use super::restore_preview::{Preview, key_warnings, missing_device_keys};
-use super::restore_theft::{self, TheftReport};
+use super::create::{load, with_code, with_progress};
+use super::restore_steps::Restore;
+use super::restore_theft;
 use super::restore_undone::UndoneArguments;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
 use clap::Args;
 use events::ids::{Generation, NodeId};
-use events::keyring::Keyring;
-use nodes::config::{MemberConfig, NodeConfig};
-use nodes::node::{
-    MissingKeys, RebuiltMembers, RestoreOutlook, RunningLeader, check_before_restore, expiring_certificates,
-    members_of, missing_keys, recorded_members, rehearsal, roster_of, running_leader,
-};
-use nodes::peers::Roster;
-use nodes_client::exit::{REFUSED, coded, usage};
+use nodes::node::expiring_certificates;
+use nodes_client::exit::usage;
 use nodes_client::stderr::say;
-use nodes_storage::backup::{
-    self, Backup, BackupCatalog, Destinations, LastBackup, RestoreNote, RestoreOutcome, RestorePlan,
-    RestoreRequest, RestoreTarget, Selection, SoundBackup, generation_at,
-};
-use nodes_storage::disk::OsDisk;
-use nodes_storage::history_record::RecordedMember;
-use nodes_storage::theft_record::TheftRecord;
+use nodes_storage::backup::{self, BackupCatalog, RestoreTarget, SoundBackup};
 use ops_present::moment::Moment;
 use ops_present::times::{TimeRole, now};
-use serde::Serialize;
-use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 /// Restore a node from a backup, for disaster or point-in-time recovery, or verify a backup
 ///
@@ -63,58 +46,32 @@ pub(crate) struct RestoreArguments {
     until: Option<String>,
     /// Another source of newer entries: a data directory, archive or backup of any node; can be repeated
     #[arg(long, value_name = "DIR", requires = "until")]
-    also: Vec<PathBuf>,
+    pub(super) also: Vec<PathBuf>,
     /// A member that will not return, so that the node does not wait for it; can be repeated
     #[arg(long, value_name = "N", value_delimiter = ',')]
-    without: Vec<NodeId>,
+    pub(super) without: Vec<NodeId>,
     /// Restore this history, if the backups contain several or a later restore has replaced it
     #[arg(long, value_name = "N")]
-    generation: Option<Generation>,
+    pub(super) generation: Option<Generation>,
     /// Restore an isolated test copy. It never contacts NATS, the old members or webhook receivers, and its
     /// backups cannot be used for a recovery
     #[arg(long, requires = "until")]
-    rehearsal: bool,
+    pub(super) rehearsal: bool,
     /// Restore although the keyring lacks a device key, and list the devices that are locked out
     #[arg(long)]
-    allow_missing_device_keys: bool,
+    pub(super) allow_missing_device_keys: bool,
     /// Restore although this keyring was declared stolen. The cluster then trusts the thief's keys again, and data that
     /// needs the newer keyring is lost
     #[arg(long)]
-    allow_stolen_keys: bool,
+    pub(super) allow_stolen_keys: bool,
     /// Run all checks and print what would be kept and lost, but change nothing
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     /// Only verify the whole backup, and that the keyring has its keys; the node can be running
     #[arg(long, conflicts_with_all = ["without", "dry_run", "also"])]
-    check: bool,
+    pub(super) check: bool,
     #[command(flatten)]
-    undone: UndoneArguments,
-}
-
-#[derive(Serialize)]
-struct RestoreReport {
-    #[serde(flatten)]
-    backup: BackupReport,
-    #[serde(flatten)]
-    preview: Option<Preview>,
-    missing_keys: MissingKeys,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    theft: Option<TheftReport>,
-}
-
-/// A restore whose backup has been chosen.
-struct Restore<'a> {
-    global: &'a Global,
-    arguments: &'a RestoreArguments,
-    config: NodeConfig,
-    keyring: Keyring,
-    target: RestoreTarget,
-    catalog: &'a BackupCatalog,
-    backup: &'a Backup,
-    /// The backups that it is used instead of.
-    damaged: Vec<&'a Backup>,
-    notes: Vec<String>,
-    theft: Option<TheftRecord>,
+    pub(super) undone: UndoneArguments,
 }
 
 pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<()> {
@@ -177,241 +134,6 @@ pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<
     if arguments.check { restore.check() } else { restore.run().await }
 }
 
-impl Restore<'_> {
-    fn is_rebuild(&self) -> bool {
-        self.target != RestoreTarget::BackupFiles
-    }
-
-    fn print(&self, preview: Option<Preview>, missing_keys: MissingKeys, text: &str) -> Result<()> {
-        let theft = self.theft.map(|record| TheftReport::of(record, self.backup, &self.keyring));
-        let warnings = theft.iter().flat_map(TheftReport::warnings).chain(key_warnings(&missing_keys));
-        let warnings: String = warnings.map(|it| format!("warning: {it}\n")).collect();
-        let report = RestoreReport { backup: BackupReport::of(self.backup), preview, missing_keys, theft };
-        self.global.format().print(&report, |report| format!("{}\n{warnings}{text}", report.backup))
-    }
-
-    fn check(mut self) -> Result<()> {
-        self.config.retention = None;
-        let (_, missing) = self.plan(RestoreTarget::BackupFiles)?;
-        let notes: String = self.notes.iter().map(|note| format!("note: {note}\n")).collect();
-        self.print(None, missing, &format!("{notes}every file matches what was backed up"))
-    }
-
-    /// Verifies that the keyring can decrypt the state at `target`.
-    fn plan(&self, target: RestoreTarget) -> Result<(RestorePlan<'_>, MissingKeys)> {
-        let RestoreArguments { also, generation, allow_missing_device_keys, .. } = self.arguments;
-        self.backup.check_segment_keys().map_err(with_code)?;
-        let passed_over =
-            if self.arguments.check { Vec::new() } else { self.catalog.passed_over(*generation) };
-        let request = RestoreRequest {
-            target,
-            also,
-            damaged: &self.damaged,
-            passed_over: &passed_over,
-            uses_survivors: !self.arguments.check,
-            keeps_generation: generation.is_some(),
-            allows_old_keyring: self.arguments.allow_stolen_keys,
-        };
-        let plan = with_progress(self.global, |progress| {
-            RestorePlan::new(self.backup, &self.config.storage(), request, progress)
-        })?;
-        let missing = missing_keys(&plan, &self.keyring)?;
-        match missing_device_keys(&missing).filter(|_| !allow_missing_device_keys) {
-            Some(what) => Err(usage(format!(
-                "{what}. Use a copy of the keyring that has the key, or another backup. To restore everything \
-                 else and list those devices, pass --allow-missing-device-keys"
-            ))),
-            None => Ok((plan, missing)),
-        }
-    }
-
-    async fn run(self) -> Result<()> {
-        let Restore { global, arguments, config, backup, .. } = &self;
-        nodes_client::tls::install_provider();
-        let written = if arguments.rehearsal { rehearsal::isolated(config.clone()) } else { config.clone() };
-        check_before_restore(&written).map_err(|error| {
-            usage(format!("nothing was restored, because the node could not start: {error}"))
-        })?;
-        let roster = roster_of(backup, config);
-        let waiting =
-            RestoreNote::waiting_in(&config.data_directory).filter(|_| !arguments.without.is_empty());
-        if let Some(note) = &waiting {
-            let voters = Roster::open(config, Arc::new(OsDisk)).voters();
-            check_majority(&voters, &arguments.without, note.rebuilt_in_term.is_some())?;
-        } else if !self.is_rebuild() {
-            check_majority(&roster.voters(), &arguments.without, false)?;
-        }
-        let predecessors: Vec<_> = self.catalog.histories().map(members_of).collect();
-        let obstacle = match arguments.rehearsal {
-            true => refuse_old_addresses(config, &predecessors),
-            false => refuse_running_cluster(config, &roster, &predecessors).await,
-        };
-        let obstacle = match obstacle {
-            Ok(()) if waiting.is_none() => Backup::check_destination(&config.storage()).map_err(with_code),
-            checked => checked,
-        };
-        let obstacle = match obstacle {
-            Err(error) if !arguments.dry_run => return Err(error),
-            checked => checked.err(),
-        };
-        if let Some(waiting) = waiting.filter(|_| !arguments.dry_run) {
-            let note = RestoreNote { without: arguments.without.clone(), ..waiting };
-            backup::update_note(&config.storage(), &note).map_err(with_code)?;
-            let text = format!(
-                "node {} was already restored; only the list of members that it waits for has changed. Start it",
-                config.node
-            );
-            return self.print(None, MissingKeys::default(), &text);
-        }
-
-        let (plan, missing) = self.plan(self.target)?;
-        let outlook = self.outlook(&plan, &roster);
-        let members = RebuiltMembers::new(config, &outlook.members)?;
-        let voters = if self.is_rebuild() { members.voters() } else { roster.voters() };
-        if self.is_rebuild() {
-            check_majority(&voters, &arguments.without, true)?;
-            refuse_removed_ids(&voters, &roster, &plan)?;
-        }
-        let loss = refuse_avoidable_loss(&plan, self.target, voters.len());
-        let obstacle = if arguments.dry_run { obstacle.or(loss.err()) } else { loss.map(|()| None)? };
-        let mut note = self.note(&plan, &voters, predecessors);
-        Selection { changes: note.repeat, reviewed: note.reviewed } =
-            arguments.undone.select(&outlook.undone)?;
-        if !note.fits_in_file() {
-            return Err(usage(
-                "--repeat selects too many changes; select fewer, and save the others with --export",
-            ));
-        }
-        let mut notes = self.notes.clone();
-        notes.extend(outlook.lost_owners.iter().map(|device| {
-            format!("the confirmed owner of {device} cannot be repeated, because its session is lost; confirm it again")
-        }));
-        for (node, member) in &outlook.members {
-            if member.is_some() { &mut note.added_members } else { &mut note.former_members }.push(*node);
-            notes.extend(
-                member
-                    .as_ref()
-                    .filter(|it| !it.votes)
-                    .map(|_| format!("also restore the learner, node {node}")),
-            );
-        }
-        let is_old = |id: &NodeId| {
-            members_of(backup).iter().any(|it| it.id == *id) || outlook.members.contains_key(id)
-        };
-        if self.is_rebuild() && voters.iter().any(is_old) && !is_old(&config.node) {
-            notes.push("this node joined after the backup, so older nodes may not know it. Before you start any node, list all members in `[[members]]` on every node, and restore them again".to_owned());
-        }
-        notes.extend(
-            outlook
-                .incomplete
-                .map(|why| format!("the members and the undone changes may be incomplete: {why}")),
-        );
-        let mut preview = Preview::of(&plan, self.target, voters, (&self.keyring, notes));
-        preview.undone = outlook.undone;
-        preview.repeated = note.repeat.iter().map(|change| change.id.clone()).collect();
-        let undecided = arguments.undone.require_decision(&preview.undone);
-        if arguments.dry_run {
-            arguments.undone.export(&preview.undone)?;
-            let obstacle = obstacle
-                .or(undecided.err())
-                .map(|why| format!("\nA real restore would be refused now: {why}"))
-                .unwrap_or_default();
-            let text = format!("{preview}\nNothing was changed{obstacle}");
-            return self.print(Some(preview), missing, &text);
-        }
-        say(&preview.to_string());
-        undecided?;
-        arguments.undone.export(&preview.undone)?;
-        let membership = members.encode()?;
-        let outcome = with_progress(global, |progress| match self.is_rebuild() {
-            true => backup::rebuild(&plan, &written.storage(), (membership, note), progress),
-            false => backup::restore(backup, &written.storage(), &note, progress),
-        })?;
-        if self.is_rebuild() {
-            members.store(&written);
-        }
-        if let Some(max_age_seconds) = self.upload_interval().filter(|_| !arguments.rehearsal) {
-            LastBackup { taken_at: now(), max_age_seconds }.write_upload(&written.data_directory)?;
-        }
-        if backup.summary.node == config.node {
-            Destinations::restore(&written.data_directory, backup)?;
-        }
-        if let Some(record) = self.theft {
-            record.write(&OsDisk, &written.data_directory)?;
-        }
-        let detail = match outcome {
-            _ if arguments.rehearsal => " for a rehearsal".to_owned(),
-            RestoreOutcome::NoArchive => String::new(),
-            RestoreOutcome::KeptArchive => ", and its archive was left unchanged".to_owned(),
-            RestoreOutcome::MovedArchive(to) => format!(", and its old archive is now {}", to.display()),
-        };
-        let next = match self.is_rebuild() {
-            true if preview.voters.len() == 1 => "Start it",
-            true => {
-                "Restore every other member in the same way, then start all nodes that are not already waiting"
-            }
-            false => "Restore the other lost nodes, then start all nodes",
-        };
-        self.print(
-            Some(preview),
-            missing,
-            &format!("node {} is restored{detail}, with every rollout paused. {next}", config.node),
-        )
-    }
-
-    /// Replays the log only if the result can matter.
-    fn outlook(&self, plan: &RestorePlan<'_>, roster: &Roster) -> RestoreOutlook {
-        let known = roster.members();
-        let configured = || self.config.members.iter().map(|member| member.id);
-        let is_old =
-            |id| roster.was_removed(id) || members_of(self.backup).iter().any(|member| member.id == id);
-        let is_in_place = self.is_rebuild() && !self.arguments.rehearsal && configured().any(is_old);
-        let may_differ = !plan.continued_by.is_empty()
-            || !plan.removed_members.is_empty()
-            || !known.iter().map(|it| (it.id, it.votes)).eq(configured().map(|id| (id, true)));
-        if !(is_in_place && may_differ || plan.has_later_entries()) {
-            return RestoreOutlook::default();
-        }
-        let branch_point =
-            plan.successor.as_ref().and_then(|it| self.plan(RestoreTarget::Index(it.after)).ok());
-        let mut outlook = RestoreOutlook::of(plan, branch_point.as_ref().map(|(plan, _)| plan));
-        outlook.members.retain(|_, _| is_in_place);
-        outlook
-    }
-
-    /// The seconds within which the old node was expected to upload a backup. Before 0.4.0, only the name shows an upload.
-    fn upload_interval(&self) -> Option<u64> {
-        const ASSUMED_SECONDS: u64 = 3_600;
-        let recorded = LastBackup::read_upload(&OsDisk, &self.backup.data_directory()).ok().flatten();
-        let is_off_site = matches!(self.backup.dir.file_name()?.to_str()?.split('-').next(), Some("a" | "b"));
-        recorded.map(|it| it.max_age_seconds).or(is_off_site.then_some(ASSUMED_SECONDS))
-    }
-
-    fn note(
-        &self,
-        plan: &RestorePlan<'_>,
-        voters: &BTreeSet<NodeId>,
-        predecessors: Vec<Vec<RecordedMember>>,
-    ) -> RestoreNote {
-        let (seen, rehearsal) = (&self.catalog.generations | &plan.generations, self.arguments.rehearsal);
-        let former = members_of(self.backup).into_iter().map(|member| member.id);
-        RestoreNote {
-            generation: generation_at(now())
-                .max(seen.last().map_or(Generation(0), |highest| highest.saturating_add(1))),
-            without: self.arguments.without.clone(),
-            rebuilt_in_term: None,
-            repeat: Vec::new(),
-            reviewed: None,
-            added_members: Vec::new(),
-            former_members: former.filter(|id| self.is_rebuild() && !voters.contains(id)).collect(),
-            restored: Some((plan.lineage.clone(), plan.last_index())),
-            seen,
-            predecessors: if rehearsal { Vec::new() } else { predecessors },
-            rehearsal,
-        }
-    }
-}
-
 fn read_target(text: &str) -> Result<RestoreTarget> {
     if text.trim().eq_ignore_ascii_case("latest") {
         return Ok(RestoreTarget::Latest);
@@ -420,70 +142,5 @@ fn read_target(text: &str) -> Result<RestoreTarget> {
         Ok(Moment::Index(index)) => Ok(RestoreTarget::Index(index)),
         Ok(Moment::Time(time)) => Ok(RestoreTarget::Time(time)),
         Err(error) => Err(usage(format!("--until: {error}; `latest` is also accepted"))),
-    }
-}
-
-fn check_majority(voters: &BTreeSet<NodeId>, without: &[NodeId], has_new_members: bool) -> Result<()> {
-    for node in without.iter().filter(|node| !voters.contains(node)) {
-        say(&format!("warning: `--without {node}` has no effect, because node {node} is not a voter"));
-    }
-    let left = voters.iter().filter(|voter| !without.contains(voter)).count();
-    if 2 * left > voters.len() {
-        return Ok(());
-    }
-    let advice = if has_new_members { "" } else { ", and restore each of them with `--until latest`" };
-    Err(usage(format!(
-        "without these members, {left} of {} voters remain, which is too few to elect a leader. Create \
-         the nodes of a new cluster with `muster backup replace`{advice} (docs/operate/recovery.md)",
-        voters.len()
-    )))
-}
-
-/// Asks the members of every history in the backups, and those of the configuration.
-async fn refuse_running_cluster(
-    config: &NodeConfig,
-    roster: &Roster,
-    predecessors: &[Vec<RecordedMember>],
-) -> Result<()> {
-    let voter = |it: &MemberConfig| RecordedMember { id: it.id, address: it.address.clone(), votes: true };
-    let own = [recorded_members(roster), config.members.iter().map(voter).collect()];
-    let asks = own.iter().chain(predecessors).map(|members| running_leader(config, members));
-    let leaders = futures::future::try_join_all(asks).await?.into_iter().flatten();
-    let Some(RunningLeader { node, address, has_majority }) = leaders.max_by_key(|it| it.has_majority) else {
-        return Ok(());
-    };
-    let why = match has_majority {
-        true => format!(
-            "the cluster is running at {address}, and node {node} is its leader. To restore the whole cluster, \
-             stop all nodes first. To test a recovery, add --rehearsal. To replace one lost node, use `muster \
-             cluster extend`, `muster member add` and `muster member remove`"
-        ),
-        false => format!(
-            "node {node} is still the leader, at {address}. Stop it, restore, and then start all nodes"
-        ),
-    };
-    Err(coded(REFUSED, why))
-}
-
-/// The nodes of a rehearsal contact each other, so none may have the address of a production node.
-fn refuse_old_addresses(config: &NodeConfig, predecessors: &[Vec<RecordedMember>]) -> Result<()> {
-    let is_reused = |old: &&RecordedMember| config.members.iter().any(|member| member.address == old.address);
-    match predecessors.iter().flatten().find(is_reused) {
-        Some(RecordedMember { id, address, .. }) => Err(usage(format!(
-            "a rehearsal must not use {address}, the address of node {id} in the backup. Create nodes with other \
-             hosts or ports with `muster backup replace`"
-        ))),
-        None => Ok(()),
-    }
-}
-
-fn refuse_removed_ids(voters: &BTreeSet<NodeId>, roster: &Roster, plan: &RestorePlan<'_>) -> Result<()> {
-    match voters.iter().find(|voter| roster.was_removed(**voter) || plan.removed_members.contains(voter)) {
-        Some(node) => Err(usage(format!(
-            "`[[members]]` lists node {node}, which was removed from the cluster, and IDs are never \
-             reused. Remove it from the list on every node, or create new nodes with `muster \
-             backup replace`"
-        ))),
-        None => Ok(()),
     }
 }
