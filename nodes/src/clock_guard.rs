@@ -4,9 +4,8 @@
 //! - A node whose clock disagrees with a majority timestamps nothing, and gives up leadership.
 //! - Log time never goes backward, so a forward jump is accepted only after a majority has kept it for a while. Until
 //!   then, timestamps follow the monotonic clock. A starting node detects a jump by a member whose clock has not made it.
-//!   Without such a member, it cannot tell a jump from downtime, and trusts the majority.
-//! - A lone node has no second clock. It distrusts a long gap after the last entry as it does a jump, until its clock is
-//!   synchronized or has held for an hour.
+//! - Without such a member, a jump looks like downtime, and all clocks can be wrong together. A leader therefore distrusts
+//!   a long gap after the last entry as it does a jump, until its clock is synchronized or has held for an hour.
 //! - If log time is ahead of the clocks, it advances at three quarters of their speed, so that timers and limits still
 //!   work.
 
@@ -30,7 +29,7 @@ pub const LOG_AHEAD_MILLIS_MAX: u64 = 30_000;
 /// their log time lags for that long.
 pub const DOUBT_MILLIS_MAX: u64 = 15 * 60_000;
 /// After a gap of this length in the log, a starting node waits for the clocks of all members, for [`MEMBERS_WAIT_MILLIS`].
-/// A lone node distrusts its unsynchronized clock for as long.
+/// A leader distrusts its unsynchronized clock for as long.
 const LONG_GAP_MILLIS: u64 = ClockJumpDoubted::MILLIS_MIN;
 const MEMBERS_WAIT_MILLIS: u64 = 30_000;
 const TIME_ZONE_MILLIS_MAX: u64 = 14 * 3_600_000;
@@ -133,19 +132,21 @@ impl Anchors {
         let dissent = plausible.filter(|clock| now.time.millis_since(*clock) > CLOCK_APART_MILLIS_MAX).max();
         self.believed = dissent.map(|time| Anchor { time: time.max(log_time), ..now });
 
-        dissent.is_some()
-            || are_all_heard
-            || !is_long_gap
-            || self.started.get_or_insert(now).millis_until(now) >= MEMBERS_WAIT_MILLIS
+        let waited_millis = self.started.get_or_insert(now).millis_until(now);
+        dissent.is_some() || are_all_heard || !is_long_gap || waited_millis >= MEMBERS_WAIT_MILLIS
     }
 
-    /// Chooses the time of a lone node's first entry.
-    fn start_alone(&mut self, now: Anchor, log_time: Timestamp) {
-        self.is_after_gap = now.time.millis_since(log_time) > LONG_GAP_MILLIS;
+    /// Chooses the time of the first entry that this node timestamps.
+    fn start_leading(&mut self, now: Anchor, log_time: Timestamp, is_synchronized: bool) {
+        // The time service may have set the clock back since the last comparison.
+        let time = self.believed.map_or(now.time, |believed| believed.at(now).min(now.time));
+        let has_held = self.started.is_some_and(|started| started.millis_until(now) >= LONG_GAP_MILLIS);
+        let is_long_gap = log_time > Timestamp::ZERO && time.millis_since(log_time) > LONG_GAP_MILLIS;
+        self.is_after_gap = is_long_gap && !is_synchronized && !has_held;
         // A pause in the log marks the recovery point of a restore.
-        let time = if self.is_after_gap { log_time.plus_millis(LOG_PAUSE_MILLIS) } else { now.time };
+        let time = if self.is_after_gap { log_time.plus_millis(LOG_PAUSE_MILLIS) } else { time };
         self.believed = Some(Anchor { time, ..now });
-        self.doubted = self.is_after_gap.then_some(now);
+        self.doubted = self.is_after_gap.then_some(now).or(self.doubted);
     }
 
     /// How long a jump of this size must hold.
@@ -263,10 +264,9 @@ impl ClockGuard {
     pub fn stamp(&self, log_time: Timestamp) -> Result<Timestamp, NoStamp> {
         let (verdict, mut anchors) = (self.verdict(), self.anchors.lock());
         // Only a leader that has applied the whole log knows the time of the last entry.
-        let is_first = !std::mem::replace(&mut anchors.has_stamped, true);
-        if is_first && log_time > Timestamp::ZERO && self.members.load(Ordering::Relaxed) == 1 {
-            anchors.start_alone(self.read(), log_time);
-            self.end_gap_if_synchronized(&mut anchors);
+        if verdict == ClockVerdict::Agrees && !std::mem::replace(&mut anchors.has_stamped, true) {
+            let is_synchronized = self.clock.is_synchronized();
+            anchors.start_leading(self.read(), log_time, is_synchronized);
         }
         anchors.follow(log_time);
         let believed = match (verdict, anchors.believed) {
@@ -424,8 +424,9 @@ mod tests {
     }
 
     #[test]
-    fn rule_10_a_cluster_that_was_off_for_two_days_uses_the_current_time_immediately() {
+    fn rule_10_a_cluster_that_was_off_for_two_days_uses_a_synchronized_time_immediately() {
         let (clock, _) = guard(3);
+        clock.set_synchronized();
         clock.jump_to(1_000_000 + 2 * DAY);
         let started = ClockGuard::new(clock, 3);
         started.judge(&[0, 0], Timestamp::from_millis(1_000_000));
@@ -443,6 +444,7 @@ mod tests {
             (None, wall),
         ] {
             let (clock, guard) = guard(3);
+            clock.set_synchronized();
             clock.jump_to(wall - MEMBERS_WAIT_MILLIS);
             assert_eq!(guard.judge(&[0], log_time), ClockVerdict::Unjudged);
             clock.advance(MEMBERS_WAIT_MILLIS);

@@ -99,6 +99,8 @@ pub enum Purpose {
     TamperKey,
     /// The resumption secret of a device's epoch (session key-encryption key).
     Resumption,
+    /// The reasons of the changes that a restore repeats (segment key-encryption key).
+    RepeatedReasons,
 }
 
 /// An error from unwrapping a secret.
@@ -229,6 +231,7 @@ impl Keyring {
         match purpose {
             Purpose::PreSharedKey | Purpose::TamperKey => &self.device_keys,
             Purpose::Resumption => &self.session_keys,
+            Purpose::RepeatedReasons => &self.segment_keys,
         }
     }
 
@@ -238,6 +241,7 @@ impl Keyring {
             Purpose::PreSharedKey => 1,
             Purpose::TamperKey => 2,
             Purpose::Resumption => 3,
+            Purpose::RepeatedReasons => 4,
         };
         let mut aad = self.cluster.as_bytes().to_vec();
         aad.push(purpose);

@@ -143,6 +143,7 @@ impl Fence {
             sightings: Mutex::default(),
             selections: Selections::new(
                 nodes_storage::json_file::read(&*disk, &data.join(RESTORED_FILE)).ok().flatten(),
+                &keyring.current(),
             ),
             state: watch::Sender::new(FenceState { record, is_restoring, ..FenceState::default() }),
             saved,

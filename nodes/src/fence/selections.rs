@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use events::ids::{Generation, LogIndex, NodeId};
+use events::keyring::Keyring;
 use nodes_storage::backup::{RestoreNote, Selection, UndoneChange};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -36,9 +37,8 @@ struct Received {
 }
 
 impl Selections {
-    pub(super) fn new(note: Option<RestoreNote>) -> Self {
-        let own =
-            note.map(|note| Selection { changes: note.repeat, reviewed: note.reviewed }).unwrap_or_default();
+    pub(super) fn new(note: Option<RestoreNote>, keyring: &Keyring) -> Self {
+        let own = note.map(|note| note.into_selection(keyring)).unwrap_or_default();
         let encoded = postcard::to_vec(&own).unwrap_or_default().into();
         Selections { own, encoded, received: Mutex::default() }
     }

@@ -4,6 +4,7 @@ use super::blocking::blocking;
 use crate::config::NodeConfig;
 use crate::telemetry::measures::Measures;
 use events::span::in_words;
+use events::time::Timestamp;
 use nodes_api::health_issues::{BACKUP_OLD, UPLOADS_STOPPED};
 use nodes_storage::backup::{Destinations, LastBackup};
 use nodes_storage::disk::Disk;
@@ -14,6 +15,24 @@ use std::time::Duration;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
+/// A backup that was taken with a clock that was ahead is at least as old as this node's knowledge of it.
+#[derive(Clone, Copy, Default)]
+struct Age {
+    taken_at: Timestamp,
+    /// By the monotonic clock.
+    first_seen_millis: u64,
+}
+
+impl Age {
+    fn seconds(&mut self, backup: &LastBackup, clock: &dyn Clock) -> u64 {
+        if self.taken_at != backup.taken_at {
+            *self = Age { taken_at: backup.taken_at, first_seen_millis: clock.monotonic_millis() };
+        }
+        let known_millis = clock.monotonic_millis().saturating_sub(self.first_seen_millis);
+        clock.now().millis_since(backup.taken_at).max(known_millis) / 1_000
+    }
+}
+
 pub(super) async fn run(
     config: Arc<NodeConfig>,
     disk: Arc<dyn Disk>,
@@ -21,11 +40,11 @@ pub(super) async fn run(
     measures: Arc<Measures>,
 ) {
     let mut last = None;
+    let [mut last_age, mut upload_age, mut off_disk_age] = [Age::default(); 3];
     loop {
         let (data, upload_disk) = (config.data_directory.clone(), disk.clone());
         if let Ok(upload) = blocking(move || LastBackup::read_upload(&*upload_disk, &data)).await {
-            let overdue =
-                upload.filter(|it| clock.now().millis_since(it.taken_at) / 1_000 > it.max_age_seconds);
+            let overdue = upload.filter(|it| upload_age.seconds(it, &*clock) > it.max_age_seconds);
             measures.troubles.set(
                 &UPLOADS_STOPPED,
                 overdue.map(|it| format!("it has uploaded no backup since {}", it.taken_at)),
@@ -37,7 +56,7 @@ pub(super) async fn run(
         let (data, disk) = (config.data_directory.clone(), disk.clone());
         // If the file cannot be read, keep reporting the age of the last known backup.
         last = blocking(move || LastBackup::read(&*disk, &data)).await.unwrap_or(last);
-        let age = last.map(|last| clock.now().millis_since(last.taken_at) / 1_000);
+        let age = last.map(|last| last_age.seconds(&last, &*clock));
         *measures.backup_age_seconds.lock() = age;
         let overdue = last.filter(|last| age > Some(last.max_age_seconds)).map(|last| {
             let limit = in_words(last.max_age_seconds);
@@ -46,7 +65,7 @@ pub(super) async fn run(
         measures.troubles.set(&BACKUP_OLD, overdue);
         // If the last backup of all is overdue, BACKUP_OLD says so.
         let is_covered = destinations.last_off_disk.is_some_and(|off_disk| {
-            clock.now().millis_since(off_disk.taken_at) / 1_000 <= off_disk.max_age_seconds
+            off_disk_age.seconds(&off_disk, &*clock) <= off_disk.max_age_seconds
                 || last.is_some_and(|last| last.taken_at == off_disk.taken_at)
         });
         measures.lacks_off_disk_backup.store(!is_covered, Ordering::Relaxed);

@@ -4,10 +4,11 @@ use super::restore_keys::restored_state;
 use events::ids::NodeId;
 use events::log::record::EntryBody;
 use events::vocabulary::MemberPlace;
+use events::vocabulary::restore::ChangeOrigin;
 use nodes_storage::backup::{Offshoot, RestorePlan, UndoneChange, UndoneDetail, UndoneScan};
 use nodes_storage::view::LogEntry;
 use projector::Projector;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub struct RestoreOutlook {
@@ -15,9 +16,9 @@ pub struct RestoreOutlook {
     pub members: BTreeMap<NodeId, Option<MemberPlace>>,
     /// In the order of the log.
     pub undone: Vec<UndoneChange>,
-    /// The devices whose confirmed owner has a session from after the recovery point, which no repeat can recognize.
-    pub lost_owners: Vec<String>,
-    /// Why an entry was not replayed. That entry may be the reason for the restore, so this is no error.
+    /// The confirmations of owners whose session is from after the recovery point, which no repeat can recognize.
+    pub lost_owners: BTreeSet<ChangeOrigin>,
+    /// Why `undone` may lack changes. That damage may be the reason for the restore, so the operator decides.
     pub incomplete: Option<String>,
 }
 
@@ -50,12 +51,9 @@ impl RestoreOutlook {
                     .push(format!("cannot replay the history that began after entry {}", successor.after)),
             }
         }
-        let missing = plan.tail.iter().chain(&plan.successor).filter_map(Offshoot::first_missing);
-        failures
-            .extend(missing.map(|index| format!("the later entries from {index} on are partly unreadable")));
-        let incomplete = failures.into_iter().next();
+        let incomplete = failures.into_iter().next().or_else(|| plan.unreadable_later_entries());
         let undone = scan.finish();
-        let lost_owners = undone.iter().filter(|it| has_lost_session(it, &restored)).map(|it| it.id.clone());
+        let lost_owners = undone.iter().filter(|it| has_lost_session(it, &restored)).map(|it| it.origin);
         RestoreOutlook { members, lost_owners: lost_owners.collect(), undone, incomplete }
     }
 }

@@ -12,6 +12,7 @@
 
 use super::PeerAddress;
 use super::identity::IdentityError;
+use super::watch::PeerReports;
 use crate::config::{MemberConfig, NodeConfig};
 use crate::raft_types::Membership;
 use events::ids::NodeId;
@@ -42,6 +43,9 @@ struct KnownMembers {
     members: Vec<Member>,
     /// Permanently removed members.
     gone: BTreeSet<NodeId>,
+    /// A peer has said that this node was removed. Its own log may end before that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_removal_notice: bool,
 }
 
 pub struct Roster {
@@ -63,16 +67,14 @@ impl Roster {
             None
         });
         let configured = || config.members.iter().map(as_configured).collect();
-        let known = kept.unwrap_or_else(|| KnownMembers { members: configured(), gone: BTreeSet::new() });
+        let known = kept.unwrap_or_else(|| KnownMembers { members: configured(), ..KnownMembers::default() });
         let addresses = config.members.iter().map(|member| (member.id, member.address.clone())).collect();
         Roster { own: config.node, addresses, known: RwLock::new(known), disk, file }
     }
 
     /// Follows Raft's membership, and the members that were removed for good. Does nothing before the cluster is
     /// formed.
-    pub fn follow(&self, membership: &Membership, mut gone: BTreeSet<NodeId>) {
-        // This node's log may end before its own removal.
-        gone.extend(self.was_removed(self.own).then_some(self.own));
+    pub fn follow(&self, membership: &Membership, gone: BTreeSet<NodeId>) {
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
         let members: Vec<Member> = membership
             .nodes()
@@ -84,23 +86,28 @@ impl Roster {
                 votes: voters.contains(id),
             })
             .collect();
-        self.store(KnownMembers { members, gone });
+        self.update(|known| (known.members, known.gone) = (members, gone));
     }
 
-    /// Remembers it if a peer gives this node's removal as the reason for a refusal.
-    pub(super) fn learn_from_refusal(&self, why: &str) {
-        if why.ends_with(&IdentityError::Removed { node: self.own }.to_string()) {
-            let mut known = self.known.read().clone();
-            known.gone.insert(self.own);
-            self.store(known);
-        }
+    /// Remembers it if a peer gives this node's removal as the reason for a refusal. That notice is not signed, so it is
+    /// forgotten once all peers accept this node again.
+    pub(super) fn learn_from_reports(&self, round: &PeerReports) {
+        let notice = IdentityError::Removed { node: self.own }.to_string();
+        let is_refused = round.values().flat_map(|report| &report.why).any(|why| why.ends_with(&notice));
+        let is_accepted = round.values().all(|report| report.reachable);
+        self.update(|known| {
+            known.has_removal_notice = is_refused || known.has_removal_notice && !is_accepted
+        });
     }
 
-    fn store(&self, known: KnownMembers) {
-        if known.members.is_empty() || *self.known.read() == known {
+    fn update(&self, change: impl FnOnce(&mut KnownMembers)) {
+        let mut stored = self.known.upgradable_read();
+        let mut known = stored.clone();
+        change(&mut known);
+        if known.members.is_empty() || *stored == known {
             return;
         }
-        *self.known.write() = known.clone();
+        stored.with_upgraded(|stored| stored.clone_from(&known));
         if let Err(error) = json_file::persist(&*self.disk, &self.file, &known) {
             tracing::warn!(%error, "cannot store the membership; the next startup will begin with the configured members");
         }
@@ -129,10 +136,16 @@ impl Roster {
         self.known.read().members.iter().filter(|member| member.votes).map(|member| member.id).collect()
     }
 
-    /// Whether the log says that this node was removed. A node may also have heard of its own removal from a peer.
+    /// Whether the log says that `node` was removed.
     #[must_use]
     pub fn was_removed(&self, node: NodeId) -> bool {
         self.known.read().gone.contains(&node)
+    }
+
+    /// Whether the log or a peer says that this node was removed.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        self.was_removed(self.own) || self.known.read().has_removal_notice
     }
 
     /// Whether a node may use the peer transport, which is true unless the log records its removal. A member whose

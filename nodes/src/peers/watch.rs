@@ -97,10 +97,8 @@ async fn ask_for_ever(
         }
         let asked = peers.iter().map(|peer| ask(peer, transport.as_ref(), clock.as_ref()));
         let mut round: PeerReports = futures::future::join_all(asked).await.into_iter().collect();
+        roster.learn_from_reports(&round);
         for (node, report) in &mut round {
-            if let Some(why) = &report.why {
-                roster.learn_from_refusal(why);
-            }
             if report.status.is_none() {
                 report.status = last.get(node).and_then(|before| before.status.clone());
             }

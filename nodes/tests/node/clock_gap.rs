@@ -1,4 +1,4 @@
-//! A lone node starts long after its last entry (protocol.md rule 10).
+//! A cluster starts long after its last entry (protocol.md rule 10).
 
 use events::limits::LOG_PAUSE_MILLIS;
 use events::time::{DAY_MILLIS, HOUR_MILLIS, Timestamp};
@@ -54,4 +54,23 @@ fn a_clock_that_the_time_service_corrects_never_reaches_the_log() {
     // A time service that jumps later is distrusted as usual.
     clock.jump_to(clock.now().plus_millis(GAP_MILLIS).as_millis());
     assert_eq!(next(&guard), 2 * DAY_MILLIS);
+}
+
+#[test]
+fn rule_10_several_nodes_with_the_same_clock_distrust_a_long_gap_in_the_same_way() {
+    // The time until this node leads, and whether it then follows its clock.
+    for (follows_millis, is_trusted) in [(0, false), (HOUR_MILLIS, true)] {
+        let clock = Arc::new(FakeClock::stopped_at(LAST_ENTRY.plus_millis(GAP_MILLIS)));
+        let guard = ClockGuard::new(clock.clone(), 3);
+        assert!(guard.jump_to_log(LAST_ENTRY).is_err(), "the clocks are not compared yet");
+        let next_after = |millis| {
+            guard.judge(&[0, 0], LAST_ENTRY);
+            clock.advance(millis);
+            guard.judge(&[0, 0], LAST_ENTRY);
+            guard.stamp(LAST_ENTRY).unwrap()
+        };
+        let expected = if is_trusted { GAP_MILLIS + follows_millis } else { LOG_PAUSE_MILLIS };
+        assert_eq!(next_after(follows_millis), LAST_ENTRY.plus_millis(expected));
+        assert_eq!(next_after(HOUR_MILLIS), clock.now());
+    }
 }

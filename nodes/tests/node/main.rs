@@ -57,6 +57,7 @@ mod past_changes;
 mod poison;
 mod processes;
 mod refused_snapshot;
+mod removal_notice;
 mod repair;
 mod restored;
 mod snapshot;

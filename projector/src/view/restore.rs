@@ -5,7 +5,6 @@ use crate::history::frozen::FrozenState;
 use events::identity::hardware_key::HardwareKey;
 use events::ids::{DeviceId, Epoch, Generation};
 use events::time::Timestamp;
-use events::vocabulary::CustomerErased;
 use events::vocabulary::restore::ChangeOrigin;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -52,16 +51,6 @@ impl Projector {
     #[must_use]
     pub fn key_bound_to(&self, device: &DeviceId) -> Option<HardwareKey> {
         self.state.bound_key(self.state.handle_of(device)?)
-    }
-
-    /// The devices that an erasure names, and those that have or had one of its licenses.
-    #[must_use]
-    pub fn devices_erased_by(&self, erasure: &CustomerErased) -> Vec<DeviceId> {
-        let licenses = erasure.licenses.iter().filter_map(|id| self.state.license_by_id(id));
-        licenses
-            .flat_map(|at| self.state.devices_of_license(at))
-            .chain(erasure.devices.iter().copied())
-            .collect()
     }
 }
 

@@ -14,6 +14,7 @@ use nodes_api::{
     ChangeRetention, Done, HorizonView, RefusalCode, RetentionAction, RetentionHoldView, RetentionQuery,
     RetentionStatus, SegmentKeyUse,
 };
+use nodes_storage::backup::Destinations;
 use nodes_storage::key_usage::node_file_needing;
 use projector::{Projector, RETENTION_HOLDS_MAX};
 
@@ -104,8 +105,11 @@ pub(in crate::api) async fn change(
 
 pub(in crate::api) async fn segment_key(state: ApiState, Id(key): Id<u32>) -> ApiResult<SegmentKeyUse> {
     let storage = state.deps.config.storage();
-    let found =
-        tokio::task::spawn_blocking(move || node_file_needing(&storage, key)).await.map_err(unavailable)?;
+    let search = move || {
+        let in_backups = || Destinations::needing_segment_key(&storage.data_directory, key);
+        node_file_needing(&storage, key).map(|found| found.or_else(in_backups))
+    };
+    let found = tokio::task::spawn_blocking(search).await.map_err(unavailable)?;
     let needed_by = found.map_err(unavailable)?.map(|file| file.display().to_string());
     Ok(Json(SegmentKeyUse { node: state.deps.config.node, needed_by }))
 }

@@ -75,8 +75,11 @@ pub(in crate::api) async fn take_over(
         rivals.iter().find(|it| it.generation.is_none()).map(|it| format!("{it} is running; stop it"));
     let is_current = |it: Generation| record.replacing(it).is_none() && (it != own || closed.is_some());
     rivals.retain(|rival| rival.generation.map_or(closed.is_some(), is_current));
-    if let Some(rival) = rivals.first().filter(|_| !body.force) {
-        let what_to_do = "stop that cluster first, or run `muster backup take-over` to fence it";
+    // The cluster that replaced this one may have revoked the caller.
+    let is_replaced = matches!(closed, Some(Closed::Replaced { .. } | Closed::Yielding));
+    if let Some(rival) = rivals.first().filter(|_| is_replaced || !body.force) {
+        let what_to_do =
+            "stop that cluster first, or run `muster backup take-over` if this one is not fenced";
         return Err(Refused::conflict("other_cluster_running", format!("{rival} is serving"), what_to_do));
     }
     // The statement is missing if an earlier attempt failed after its commit, or the restore was before 0.3.0.

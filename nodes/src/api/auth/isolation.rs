@@ -1,6 +1,6 @@
 //! Limits what a node serves once it no longer learns of revocations and erasures.
 //!
-//! | The node | Serves, besides health checks, status, metrics and takeovers |
+//! | The node | Serves, besides health checks, status, metrics, and takeovers with a token from `node.toml` |
 //! |---|---|
 //! | is removed or fenced, or has another history | nothing |
 //! | has had no leader for five minutes | authorizers, and the tokens in `node.toml` |
@@ -47,7 +47,7 @@ impl Isolation {
         if freshness::is_in_touch(state) {
             return None;
         }
-        if deps.roster.was_removed(deps.config.node) {
+        if deps.roster.is_removed() {
             return Some(Isolation::Removed);
         }
         // A leader commits an entry every second, so log time measures the outage, also across a restart. If log time
@@ -58,6 +58,10 @@ impl Isolation {
     }
 
     pub(super) fn admits(self, caller: &Caller, route: &Route) -> bool {
+        // The current cluster may have revoked any other credential.
+        if route.path == endpoints::TAKE_OVER.route.path {
+            return caller.is_configured_token;
+        }
         is_for_recovery(route)
             || self == Isolation::Leaderless && (caller.is_configured_token || caller.may(Right::Authorize))
     }
@@ -72,7 +76,9 @@ pub(super) fn is_for_recovery(route: &Route) -> bool {
 impl From<Isolation> for Refused {
     fn from(isolation: Isolation) -> Self {
         let what_to_do = match isolation {
-            Isolation::Fenced(_) => "use the current cluster; see docs/reference/restore.md",
+            Isolation::Fenced(_) => {
+                "use the current cluster, or lift the fence with the operator token; see docs/reference/restore.md"
+            }
             Isolation::Removed | Isolation::OtherHistory => "try another node",
             Isolation::Leaderless => "try another node, or examine the outage with the operator token",
         };

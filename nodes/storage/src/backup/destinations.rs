@@ -1,16 +1,17 @@
 //! Records in the data directory where the node's backups are. From that, the node knows whether one would survive its
-//! disk, and which device keys they need.
+//! disk, and which keys they need.
 
 use super::files::entries_of;
 use super::physical_disks::share_a_disk;
-use super::{Backup, BackupSummary, LastBackup, SUMMARY_FILE};
+use super::{Backup, BackupCatalog, BackupSummary, LastBackup, SUMMARY_FILE};
 use crate::disk::{Disk, OsDisk};
 use crate::error::StorageError;
 use crate::json_file;
+use crate::key_usage::file_needing;
 use events::ids::LogIndex;
 use events::keyring::rotation::KeyList;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 pub(super) const DESTINATIONS_FILE: &str = "backup-destinations.json";
@@ -30,6 +31,8 @@ struct KeptBackup {
     device_key: u32,
     last_index: LogIndex,
     dir: PathBuf,
+    /// It needs no later device key. In a record, this holds for the whole directory.
+    newest_device_key: u32,
 }
 
 impl Destinations {
@@ -45,26 +48,35 @@ impl Destinations {
         is_uploaded: bool,
     ) -> Result<(), StorageError> {
         let mut record = Self::read(&OsDisk, data).unwrap_or_default();
-        let store = record.add(backup)?;
+        let store = store_of(backup)?;
+        record.add(&store);
         if is_uploaded || !share_a_disk(data, &store) {
             record.last_off_disk = Some(last);
         }
         json_file::persist(&OsDisk, &data.join(DESTINATIONS_FILE), &record)
     }
 
-    /// Starts the record of a node that was restored from its own `backup`.
-    pub fn restore(data: &Path, backup: &Backup) -> Result<(), StorageError> {
+    /// Starts the record of a restored node with the backups of all nodes, because no other member may know them.
+    pub fn restore(data: &Path, catalog: &BackupCatalog) -> Result<(), StorageError> {
         let mut record = Self::default();
-        record.add(backup)?;
+        let stores: BTreeSet<_> = catalog.opened.iter().map(store_of).collect::<Result<_, _>>()?;
+        stores.iter().for_each(|store| record.add(store));
         json_file::persist(&OsDisk, &data.join(DESTINATIONS_FILE), &record)
     }
 
-    /// Returns the directory that contains the backup.
-    fn add(&mut self, backup: &Backup) -> Result<PathBuf, StorageError> {
-        let dir = backup.dir.canonicalize().map_err(StorageError::io("finding", &backup.dir))?;
-        let store = dir.parent().unwrap_or(&dir).to_owned();
-        self.oldest.extend(kept_in(&store).into_iter().min().map(|oldest| (store.clone(), oldest)));
-        Ok(store)
+    fn add(&mut self, store: &Path) {
+        let kept = kept_in(store);
+        let newest_device_key = kept.iter().map(|it| it.newest_device_key).max().unwrap_or(0);
+        let oldest = kept.into_iter().min().map(|oldest| KeptBackup { newest_device_key, ..oldest });
+        self.oldest.extend(oldest.map(|oldest| (store.to_owned(), oldest)));
+    }
+
+    /// A file that may need this segment key, in the backups that the node can see.
+    #[must_use]
+    pub fn needing_segment_key(data: &Path, key: u32) -> Option<PathBuf> {
+        let record = Self::read(&OsDisk, data).unwrap_or_default();
+        let mut kept = record.oldest.keys().flat_map(|store| kept_in(store));
+        kept.find_map(|backup| file_needing(&backup.dir, key).unwrap_or(Some(backup.dir)))
     }
 
     /// Describes a backup that may need an old device key: one from while it was active, or from before the entry
@@ -79,9 +91,17 @@ impl Destinations {
             visible if visible.is_empty() => vec![recorded],
             visible => visible,
         });
-        let needing = kept.filter(|it| it.device_key <= key || it.last_index < rewrapped_at);
+        let needing = kept.filter(|it| {
+            key <= it.newest_device_key && (it.device_key <= key || it.last_index < rewrapped_at)
+        });
         needing.max().map(|newest| newest.dir.display().to_string())
     }
+}
+
+/// The directory that contains the backup.
+fn store_of(backup: &Backup) -> Result<PathBuf, StorageError> {
+    let dir = backup.dir.canonicalize().map_err(StorageError::io("finding", &backup.dir))?;
+    Ok(dir.parent().unwrap_or(&dir).to_owned())
 }
 
 /// Includes renamed backups. The summaries are not authenticated, because they can only cause a refusal.
@@ -91,7 +111,9 @@ fn kept_in(store: &Path) -> Vec<KeptBackup> {
         let summary =
             serde_json::Deserializer::from_slice(&text).into_iter::<BackupSummary>().next()?.ok()?;
         let device_key = summary.keys_in_use.get(KeyList::Device.as_str()).copied().unwrap_or(0);
-        Some(KeptBackup { device_key, last_index: summary.last_index, dir })
+        let held = summary.history.keys.get(KeyList::Device.as_str());
+        let newest_device_key = held.and_then(BTreeSet::last).copied().unwrap_or(u32::MAX);
+        Some(KeptBackup { device_key, last_index: summary.last_index, dir, newest_device_key })
     };
     entries_of(store).unwrap_or_default().into_iter().filter_map(kept).collect()
 }

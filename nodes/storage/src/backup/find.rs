@@ -1,7 +1,8 @@
 //! Selects the backup to restore from a directory that contains one backup, one node's backups, or several nodes'
-//! backups. The history that replaced the others wins, and within it the longest log. Clocks do not decide.
+//! backups. The history that replaced the others wins, and within it the longest log. Clocks never choose one.
 
 use super::files::entries_of;
+use super::identity::replaced_generations;
 use super::{
     Backup, BackupError, DATA, DIGESTS_FILE, SUMMARY_FILE, UNFINISHED_FOLDER, folder_of_node, numbered_in,
 };
@@ -73,7 +74,7 @@ impl BackupCatalog {
                 .extend(rehearsals.map(|(it, _)| (it.dir.clone(), BackupError::Rehearsal { dir: it.dir })));
         }
         let histories = || opened.iter().map(|(backup, _)| backup.history());
-        let mut replaced: BTreeSet<_> = histories().flat_map(|history| &history.replaced).copied().collect();
+        let mut replaced = replaced_generations(opened.iter().map(|(backup, _)| backup));
         // This record is not authenticated, but it can only exclude a history, as deleting its backups would.
         for (dir, _) in skipped.iter().filter(|(_, why)| !matches!(why, BackupError::OtherCluster { .. })) {
             replaced.extend(HistoryRecord::read(&OsDisk, &dir.join(DATA)).unwrap_or_default().replaced());
@@ -152,6 +153,13 @@ impl BackupCatalog {
         let is_later = |it: &&Backup| generation.is_some_and(|chosen| it.history().generation > chosen);
         let later = self.histories().filter(is_later).map(|it| it.dir.clone());
         later.chain(self.fragments.iter().cloned()).collect()
+    }
+
+    /// The longest backup of the newest history after `generation`, even if it is incomplete.
+    #[must_use]
+    pub fn successor_of(&self, generation: Generation) -> Option<&Backup> {
+        let later = self.opened.iter().filter(|it| it.history().generation > generation);
+        later.max_by_key(|it| (it.history().generation, it.summary.last_index))
     }
 
     /// The longest backup of `generation`, or else of the only history that was not replaced.

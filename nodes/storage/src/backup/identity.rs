@@ -3,7 +3,7 @@
 
 use super::lineage::LineageScan;
 use super::sources::HistorySource;
-use super::{Backup, DATA};
+use super::{Backup, DATA, generation_at};
 use crate::disk::OsDisk;
 use crate::history_record::{HISTORY_FILE, HistoryRecord, REHEARSAL_FILE, RecordedMember};
 use bytes::Bytes;
@@ -39,6 +39,29 @@ pub struct HistoryIdentity {
     /// The body of the last membership entry, if the log was read.
     #[serde(skip)]
     pub membership: Option<Bytes>,
+}
+
+/// The generations that these backups show to be replaced. A history that has not signed its takeover may be an unused
+/// test copy, so it does not replace one that kept running after that restore.
+pub(super) fn replaced_generations<'a>(
+    backups: impl Iterator<Item = &'a Backup> + Clone,
+) -> BTreeSet<Generation> {
+    let mut replaced = BTreeSet::new();
+    for backup in backups.clone() {
+        let (history, mut claimed) = (backup.history(), backup.history().replaced.clone());
+        // This record is not authenticated, but it can only make the operator choose.
+        let record = HistoryRecord::read(&OsDisk, &backup.data_directory()).unwrap_or_default();
+        for other in backups.clone().filter(|_| record.pending.is_some()) {
+            let HistoryIdentity { generation, branches, last_entry_at, .. } = other.history();
+            let has_kept_running = generation_at(*last_entry_at) > history.generation
+                && history.branches.last_shared_with(branches) < Some(other.summary.last_index);
+            if has_kept_running && record.replacing(*generation).is_none() {
+                claimed.remove(generation);
+            }
+        }
+        replaced.append(&mut claimed);
+    }
+    replaced
 }
 
 impl Backup {
@@ -86,7 +109,7 @@ impl Backup {
             rehearsal: self.digests.contains_key(&Path::new(DATA).join(REHEARSAL_FILE)),
             first_index: identity.first_index,
             last_entry_at: scan.last_batch.map_or(identity.last_entry_at, |(_, stamp)| stamp),
-            last_entry_sha256: self.digest_of_entry(last),
+            last_entry_sha256: self.source().and_then(|source| digest_of_entry(&source, last)),
             members: Vec::new(),
             keys: BTreeMap::new(),
             membership: scan.membership.or(identity.membership),
@@ -95,20 +118,19 @@ impl Backup {
 
     /// Whether this backup's log contains the last entry of `other`. Returns `None` if it has no entry at that index.
     pub(super) fn contains_end_of(&self, other: &Backup) -> Option<bool> {
-        let expected = other.history().last_entry_sha256.as_ref()?;
-        Some(self.digest_of_entry(other.summary.last_index)? == *expected)
+        other.has_end_in(&self.source()?)
+    }
+
+    pub(super) fn has_end_in(&self, source: &HistorySource) -> Option<bool> {
+        let expected = self.history().last_entry_sha256.as_ref()?;
+        Some(digest_of_entry(source, self.summary.last_index)? == *expected)
     }
 
     pub(super) fn source(&self) -> Option<HistorySource> {
         let mut source = HistorySource::at(&self.dir, &self.keys)?;
         source.includes_tail = self.summary.includes_tail;
+        self.spare.iter().for_each(|spare| source.fall_back_to(spare));
         Some(source)
-    }
-
-    fn digest_of_entry(&self, index: LogIndex) -> Option<String> {
-        let entry = self.source()?.history().range(index, 0).ok()?.into_iter().next()?;
-        let digest = Sha256::new().chain_update(entry.at.term.to_le_bytes()).chain_update(entry.body.bytes());
-        Some(HEXLOWER.encode(&digest.finalize()))
     }
 
     /// One line for an operator who must choose between histories.
@@ -124,4 +146,10 @@ impl Backup {
         let (last, dir) = (self.summary.last_index, self.dir.display());
         format!("generation {generation} ({origin}), up to entry {last} of {last_entry_at}: {dir}")
     }
+}
+
+fn digest_of_entry(source: &HistorySource, index: LogIndex) -> Option<String> {
+    let entry = source.history().range(index, 0).ok()?.into_iter().next()?;
+    let digest = Sha256::new().chain_update(entry.at.term.to_le_bytes()).chain_update(entry.body.bytes());
+    Some(HEXLOWER.encode(&digest.finalize()))
 }

@@ -130,6 +130,8 @@ pub struct Backup {
     pub summary: BackupSummary,
     digests: Digests,
     keys: SegmentKeys,
+    /// A data directory of the same history, from which the entries in damaged files are read.
+    spare: Option<sources::HistorySource>,
 }
 
 impl Backup {
@@ -148,7 +150,7 @@ impl Backup {
         let text = String::from_utf8_lossy(&text);
         let lines = text.lines().filter_map(|line| line.split_once("  "));
         let digests = lines.map(|(digest, path)| (path.into(), digest.to_owned())).collect();
-        Ok(Backup { dir: dir.to_owned(), summary, digests, keys: keys.clone() })
+        Ok(Backup { dir: dir.to_owned(), summary, digests, keys: keys.clone(), spare: None })
     }
 
     /// Reads all files, and compares them with their digests. The next backup into the same folder replaces damaged ones.

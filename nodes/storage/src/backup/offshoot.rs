@@ -64,10 +64,14 @@ impl Offshoot {
     }
 
     /// The first of its own entries that damage has made unreadable, if later ones follow.
-    #[must_use]
-    pub fn first_missing(&self) -> Option<LogIndex> {
+    pub(super) fn first_missing(&self) -> Option<LogIndex> {
         let mut indices = (self.after + 1..).zip(self.entries());
         indices.find(|(expected, entry)| entry.at.index != *expected).map(|(expected, _)| expected)
+    }
+
+    /// Its generation, and its last readable entry.
+    pub(super) fn end(&self) -> (Generation, LogIndex) {
+        (self.source.record().generation, self.entries().last().map_or(self.after, |entry| entry.at.index))
     }
 
     /// Its own entries, without the damaged ones.

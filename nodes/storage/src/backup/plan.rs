@@ -46,6 +46,8 @@ pub struct RestoreRequest<'a> {
     pub damaged: &'a [&'a Backup],
     /// Backups that were not chosen, but may have later entries.
     pub passed_over: &'a [PathBuf],
+    /// The longest backup of the newest history after the one that the operator chose. It may be damaged.
+    pub successor: Option<&'a Backup>,
     /// Whether the data directories beside the node's own are sources too.
     pub uses_survivors: bool,
     /// The operator chose the backup's generation, so the restore stays in it even if it was replaced.
@@ -73,7 +75,7 @@ pub struct RestorePlan<'a> {
     pub only_in_survivors: LeftOut,
     /// Sources that have later entries but do not continue the backup's history, each with its last entry.
     pub unconnected: Vec<(PathBuf, LogIndex)>,
-    /// The data directories of this history whose last entries are lost.
+    /// The data directories of this history or a later one whose last entries are lost.
     pub damaged_directories: Vec<PathBuf>,
     /// The history that is restored.
     pub lineage: Lineage,
@@ -93,6 +95,8 @@ pub struct RestorePlan<'a> {
     pub tail: Option<Offshoot>,
     /// The history that an earlier restore began, if the operator has chosen the one that it replaced.
     pub successor: Option<Offshoot>,
+    /// The newest generation after the restored one, and the last entry that it is known to have.
+    successor_end: Option<(Generation, LogIndex)>,
 }
 
 impl<'a> RestorePlan<'a> {
@@ -125,6 +129,9 @@ impl<'a> RestorePlan<'a> {
         }
         others.extend(damaged.iter().filter_map(|backup| backup.source()));
         others.extend(HistorySource::usable(request.passed_over, config.cluster, &backup.keys));
+        others.extend(
+            request.successor.filter(|it| !request.passed_over.contains(&it.dir)).and_then(Backup::source),
+        );
         let archives =
             config.retention.iter().flat_map(|retention| node_folders_in(&retention.archive_directory));
         let archives = archives_set_aside(config).into_iter().chain(archives);
@@ -154,6 +161,7 @@ impl<'a> RestorePlan<'a> {
             parts: vec![(own, backup.summary.last_index)],
             tail: None,
             successor: None,
+            successor_end: None,
         };
         plan.connect(&mut others, &replaced, keeps_generation)?;
         plan.named_through = plan.end();
@@ -174,7 +182,11 @@ impl<'a> RestorePlan<'a> {
         let generation = plan.lineage.generation();
         let tail = entry(end).and_then(|last| Offshoot::tail(all.clone(), generation, &last));
         (plan.tail, plan.successor) = (tail, Offshoot::successor(all.clone(), generation, end, entry));
-        let current = all.clone().filter(|it| it.record().generation.max(Generation::FIRST) == generation);
+        let later = all.clone().filter(|it| it.record().generation > generation);
+        let ends = later.map(|it| (it.record().generation, it.last_from(0).unwrap_or(0)));
+        plan.successor_end =
+            ends.chain(request.successor.map(|it| (it.history().generation, it.summary.last_index))).max();
+        let current = all.clone().filter(|it| it.record().generation.max(Generation::FIRST) >= generation);
         plan.damaged_directories =
             current.filter(|it| it.has_damaged_end(config.cluster)).map(|it| it.path.clone()).collect();
         plan.unconnected = all.filter_map(|it| Some((it.path.clone(), it.last_from(end + 1)?))).collect();
@@ -235,7 +247,21 @@ impl<'a> RestorePlan<'a> {
     /// Whether any source has entries that the restore drops.
     #[must_use]
     pub fn has_later_entries(&self) -> bool {
-        self.left_out.is_some() || self.tail.is_some() || self.successor.is_some()
+        self.left_out.is_some() || self.tail.is_some() || self.successor_end.is_some()
+    }
+
+    /// Says which of those entries cannot be read.
+    #[must_use]
+    pub fn unreadable_later_entries(&self) -> Option<String> {
+        if let Some(index) = self.tail.iter().chain(&self.successor).find_map(Offshoot::first_missing) {
+            return Some(format!("the later entries from {index} on are partly unreadable"));
+        }
+        let read = self.successor.as_ref().map(Offshoot::end);
+        if let Some((generation, last)) = self.successor_end.filter(|end| read < Some(*end)) {
+            return Some(format!("generation {generation} cannot be read up to its entry {last}"));
+        }
+        let damaged = self.damaged_directories.first().filter(|_| self.has_later_entries());
+        damaged.map(|dir| format!("the end of {} is damaged", dir.display()))
     }
 
     fn entries_in(

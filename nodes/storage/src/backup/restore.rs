@@ -9,7 +9,7 @@
 
 use super::files::{self, files_below};
 use super::listing::NOT_BACKED_UP;
-use super::{ARCHIVE, Backup, BackupError, DATA, ReportProgress, folders_of};
+use super::{ARCHIVE, Backup, BackupError, DATA, ReportProgress, Selection, UndoneChange, folders_of};
 use crate::bootstrap::BIRTH_FILE;
 use crate::config::StorageConfig;
 use crate::disk::{DiskLock, OsDisk};
@@ -19,10 +19,13 @@ use crate::history_record::{HistoryRecord, REHEARSAL_FILE, RecordedMember};
 use crate::retention::{MANIFEST_FILE, Manifest, RetiredSegments};
 use crate::segment_file::Owner;
 use crate::{LOG_FOLDER, json_file, log};
-use events::ids::{Generation, LogIndex, NodeId};
+use data_encoding::BASE64;
+use events::ids::{Epoch, Generation, LogIndex, NodeId};
+use events::keyring::{Keyring, Purpose};
 use events::log::takeover::Lineage;
 use events::time::Timestamp;
 use events::vocabulary::restore::ChangeOrigin;
+use platform::entropy::{EntropyRng, OsEntropy};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -64,7 +67,10 @@ pub struct RestoreNote {
     pub added_members: Vec<NodeId>,
     /// Logged again after the entry that starts the generation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub repeat: Vec<super::UndoneChange>,
+    pub repeat: Vec<UndoneChange>,
+    /// Their reasons, which can name customers: encrypted, and in Base64.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reasons: Option<String>,
     /// The first and the last change that the operator could select.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reviewed: Option<RangeInclusive<ChangeOrigin>>,
@@ -76,6 +82,27 @@ pub struct RestoreNote {
 }
 
 impl RestoreNote {
+    pub fn store_selection(&mut self, selection: Selection, keyring: &Keyring) {
+        (self.repeat, self.reviewed) = (selection.changes, selection.reviewed);
+        let reasons = Vec::from_iter(self.repeat.iter_mut().map(|change| std::mem::take(&mut change.reason)));
+        let text = postcard::to_vec(&reasons).unwrap_or_default();
+        let wrapped =
+            keyring.wrap(&mut EntropyRng(&OsEntropy), Purpose::RepeatedReasons, &[], Epoch(0), &text);
+        self.reasons = postcard::to_vec(&wrapped).ok().map(|bytes| BASE64.encode(&bytes));
+    }
+
+    /// If the reasons cannot be decrypted, the changes are still repeated.
+    #[must_use]
+    pub fn into_selection(mut self, keyring: &Keyring) -> Selection {
+        let reasons = self.reasons.and_then(|encoded| {
+            let wrapped = postcard::from_bytes(&BASE64.decode(encoded.as_bytes()).ok()?).ok()?;
+            let text = keyring.unwrap(Purpose::RepeatedReasons, &[], Epoch(0), &wrapped).ok()?;
+            postcard::from_bytes::<Vec<String>>(&text).ok()
+        });
+        self.repeat.iter_mut().zip(reasons.into_iter().flatten()).for_each(|(change, it)| change.reason = it);
+        Selection { changes: self.repeat, reviewed: self.reviewed }
+    }
+
     /// Whether the node will be able to read it. Only a selection of very many changes is too large.
     #[must_use]
     pub fn fits_in_file(&self) -> bool {

@@ -88,6 +88,11 @@ impl HistorySource {
         dirs.iter().filter_map(|dir| HistorySource::at(dir, keys)).filter(is_usable).collect()
     }
 
+    /// Reads the entries that this source lacks from `other`, which must have the same history.
+    pub fn fall_back_to(&mut self, other: &HistorySource) {
+        self.dirs.extend_from_slice(&other.dirs);
+    }
+
     /// The same source after the restore may have renamed it.
     pub fn after(&self, config: &StorageConfig, outcome: &RestoreOutcome) -> HistorySource {
         let own = config.retention.as_ref().map(|retention| retention.archive_of(config.node));

@@ -93,13 +93,13 @@ impl BackupStore {
         let open = |dir: &PathBuf| Backup::open_at(dir, newest.summary.cluster, None, &newest.keys).ok();
         let identified: Vec<_> =
             all.iter().filter_map(open).filter(|it| it.history().generation > Generation(0)).collect();
-        let replaced: BTreeSet<_> = identified.iter().flat_map(|it| &it.history().replaced).collect();
-        let generations: BTreeSet<_> = identified.iter().map(|it| &it.history().generation).collect();
+        let replaced = super::identity::replaced_generations(identified.iter());
+        let generations: BTreeSet<_> = identified.iter().map(|it| it.history().generation).collect();
         let mut pruned = keep.rejects(all);
         let uploading = self.backup_being_uploaded();
         pruned.retain(|dir| Some(dir) != uploading.as_ref());
         for generation in generations.difference(&replaced) {
-            let own = || identified.iter().filter(|it| it.history().generation == **generation);
+            let own = || identified.iter().filter(|it| it.history().generation == *generation);
             let longest = own().rev().max_by_key(|it| it.summary.last_index).map(|it| &it.dir);
             let rejected = keep.rejects(own().map(|it| it.dir.clone()).collect());
             pruned.retain(|dir| {

@@ -156,7 +156,8 @@ pub fn take(
         history: HistoryIdentity::default(),
         stolen_through: theft.map(|it| it.stolen_through),
     };
-    let mut backup = Backup { dir: copier.dir.clone(), summary, digests: copier.digests, keys: keys.clone() };
+    let mut backup =
+        Backup { dir: copier.dir.clone(), summary, digests: copier.digests, keys: keys.clone(), spare: None };
     if let Some(horizon) = read_record(&OsDisk, &backup.data_directory()).map_err(BackupError::FailedCheck)? {
         backup
             .replay_snapshots()

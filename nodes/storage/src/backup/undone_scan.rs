@@ -14,7 +14,6 @@ use projector::{ApplyError, Change, Outcome, Projector};
 use std::collections::{BTreeMap, BTreeSet};
 
 const AUTOMATION: &str = "automation";
-const ERASED: &str = "(erased)";
 /// A station's revocation is split into several changes, so that each has a bounded size.
 const IMPORTS_PER_CHANGE: usize = 1_000;
 
@@ -24,17 +23,16 @@ pub struct UndoneScan {
     state: Projector,
     changes: Vec<UndoneChange>,
     imports: BTreeMap<StationId, BTreeSet<DeviceId>>,
-    /// The reasons that were given for changes of each device, until an erasure moves them to `erased_reasons`.
-    reasons: BTreeMap<String, Vec<String>>,
-    erased_reasons: BTreeSet<String>,
+    /// The events that have given a reason, each with its entry, by the position of their change.
+    causes: BTreeMap<usize, (LogIndex, Event)>,
 }
 
 impl UndoneScan {
     /// `state` is the state at the recovery point.
     #[must_use]
     pub fn new(state: Projector) -> Self {
-        let (changes, imports, reasons, erased_reasons) = Default::default();
-        UndoneScan { state, changes, imports, reasons, erased_reasons }
+        let (changes, imports, causes) = Default::default();
+        UndoneScan { state, changes, imports, causes }
     }
 
     /// The state after the entries so far.
@@ -45,6 +43,9 @@ impl UndoneScan {
 
     /// Goes on with the entries of a later generation, which branched off at this state.
     pub fn continue_from(&mut self, state: Projector) {
+        self.conceal_reasons();
+        // Its erasures are later than all changes so far, whatever their indices are.
+        self.causes.values_mut().for_each(|(index, _)| *index = (*index).min(state.applied() + 1));
         self.state = state;
     }
 
@@ -97,13 +98,10 @@ impl UndoneScan {
                 explained.insert(found.1.clone());
                 self.add(found, at, Some((event, &events)));
             }
-            self.track_reasons(event);
         }
         unexplained.retain(|(_, id)| !explained.contains(id));
         for (kind, id) in unexplained {
             let cause = case_decision.filter(|_| kind == UndoneKind::DeviceReinstatement);
-            let reason = cause.and_then(|event| event.description().reason);
-            self.reasons.entry(id.clone()).or_default().extend(reason.map(str::to_owned));
             self.add((kind, id, None), at, cause.map(|event| (event, &events[..])));
         }
         Ok(())
@@ -111,12 +109,10 @@ impl UndoneScan {
 
     /// The changes in the order of the log, without the text that a later erasure removed.
     #[must_use]
-    pub fn finish(self) -> Vec<UndoneChange> {
+    pub fn finish(mut self) -> Vec<UndoneChange> {
+        self.conceal_reasons();
         let mut all: Vec<UndoneChange> = Vec::new();
         for mut change in self.changes {
-            if self.erased_reasons.contains(&change.reason) {
-                ERASED.clone_into(&mut change.reason);
-            }
             let station = change.id.parse().ok().filter(|_| change.kind == UndoneKind::StationRevocation);
             let imports = station.and_then(|station: StationId| self.imports.get(&station));
             let imports = Vec::from_iter(imports.into_iter().flatten().copied());
@@ -194,7 +190,11 @@ impl UndoneScan {
             Some(Event::OperationOrdered(OperationOrdered { cause: cause @ Cause::Flag(_), .. })) => {
                 cause.to_string()
             }
-            _ => event.and_then(|event| event.description().reason).unwrap_or_default().to_owned(),
+            Some(event) if event.description().reason.is_some() => {
+                self.causes.insert(self.changes.len(), (self.state.applied(), event.clone()));
+                String::new()
+            }
+            _ => String::new(),
         };
         let author = cause.map_or_else(|| AUTOMATION.to_owned(), |(event, batch)| author_of(event, batch));
         let origin =
@@ -202,15 +202,11 @@ impl UndoneScan {
         self.changes.push(UndoneChange { kind, id, name, at, author, reason, origin, detail });
     }
 
-    /// One reason can belong to many devices, so an erasure removes it from all changes.
-    fn track_reasons(&mut self, event: &Event) {
-        if let Event::CustomerErased(erasure) = event {
-            for device in self.state.devices_erased_by(erasure) {
-                self.erased_reasons.extend(self.reasons.remove(&device.to_string()).into_iter().flatten());
-            }
-        } else if let Some(last) = self.changes.last().filter(|it| it.origin.index == self.state.applied()) {
-            let reason = Some(last.reason.clone()).filter(|reason| !reason.is_empty());
-            self.reasons.entry(last.id.clone()).or_default().extend(reason);
+    /// Removes the reasons that the entries so far have erased.
+    fn conceal_reasons(&mut self) {
+        for (position, (index, event)) in &mut self.causes {
+            self.state.conceal_events(*index, std::slice::from_mut(event));
+            event.description().reason.unwrap_or_default().clone_into(&mut self.changes[*position].reason);
         }
     }
 }

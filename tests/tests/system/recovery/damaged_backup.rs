@@ -1,7 +1,7 @@
 //! A restore whose best backup is damaged uses a sound one, unless that would lose entries.
 
-use super::flip_bit;
-use super::site::{Shared, Site};
+use super::site::{Shared, Site, sell};
+use super::{damage_entry, flip_bit};
 use std::fs;
 use std::path::PathBuf;
 
@@ -78,4 +78,63 @@ async fn choosing_a_replaced_history_lists_the_revocations_in_the_backups_of_its
     site.restore("--from backups --generation 1 --repeat all");
     site.start().await;
     assert_eq!(site.json(&format!("device show {device}"))["summary"]["legitimacy"], "revoked");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeating_all_is_refused_if_the_backup_of_the_successor_is_damaged() {
+    let (shared, mut site) = Shared::start(1, &tests::programs()).await;
+    site.json(&site.backup("backups"));
+    site.lose_data();
+    site.restore("--from backups");
+    site.start().await;
+    let sale = sell(&site.api(), "damaged").await.unwrap();
+    site.until("later entries follow", |all| all[0].applied > sale + 1).await;
+    let device = shared.staged.stage.devices().next().unwrap().to_string();
+    site.json(&format!("device revoke {device} --yes --reason test"));
+    let data = site.path(site.json(&site.backup("backups --full"))["backup"].as_str().unwrap()).join("data");
+    site.lose_data();
+
+    let assert_refused = || {
+        for options in ["", "--repeat all"] {
+            let refused = site.run(&site.restore_first(&format!("--from backups --generation 1 {options}")));
+            assert!(refused.code == 2 && refused.stderr.contains("--repeat possible"), "{}", refused.stderr);
+            assert!(!site.path(&site.data()).exists());
+        }
+        assert!(site.restore("--from backups --generation 1 --dry-run")["incomplete"].is_string());
+    };
+    let files = fs::read_dir(data.join("log")).unwrap().map(|file| file.unwrap().path());
+    let segment = files.max_by_key(|file| nodes_storage::segment_number_of(file)).unwrap();
+    fs::rename(&segment, site.path("segment")).unwrap();
+    assert_refused();
+    fs::rename(site.path("segment"), &segment).unwrap();
+    damage_entry(&site, &data, sale);
+    assert_refused();
+
+    site.restore("--from backups --generation 1 --repeat possible");
+    site.start().await;
+    assert_eq!(site.json(&format!("device show {device}"))["summary"]["legitimacy"], "revoked");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_data_directory_makes_up_for_damage_in_the_only_backup() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    let [both, early] = [sell(&site.api(), "both").await.unwrap(), sell(&site.api(), "early").await.unwrap()];
+    let data = site.path(site.json(&site.backup("backups"))["backup"].as_str().unwrap()).join("data");
+    site.sell("late").await;
+    site.cut_power();
+    let old = site.path("cluster/nodes/1/data.old");
+    fs::rename(site.path(&site.data()), &old).unwrap();
+    damage_entry(&site, &data, early);
+    damage_entry(&site, &data, both);
+
+    ops_present::dirs::copy_dir(&old, &site.path("sound"), |_| false).unwrap();
+    damage_entry(&site, &old, both);
+    let refused = site.run(&site.restore_first("--from backups"));
+    assert!(refused.code == 5 && !site.path(&site.data()).exists(), "{}", refused.stderr);
+
+    fs::remove_dir_all(&old).unwrap();
+    fs::rename(site.path("sound"), &old).unwrap();
+    assert_eq!(site.restore("--from backups")["kept_from_index"], 0);
+    site.start().await;
+    assert!(["both", "early", "late"].into_iter().all(|sale| site.has_sale(sale)));
 }

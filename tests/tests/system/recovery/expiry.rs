@@ -264,6 +264,10 @@ async fn erased_text_leaves_every_file_although_nodes_are_killed_or_away() {
     assert!(!pinned.exists());
 
     assert_eq!(site.run(&format!("{retire} backups old-backups")).code, 5);
+    let unnamed = site.run(&format!("{retire} backups"));
+    assert!(unnamed.code == 5 && unnamed.stderr.contains("old-backups"), "{}", unnamed.stderr);
+    std::fs::rename(site.path("old-backups"), site.path("moved")).unwrap();
+    assert_eq!(site.run(&format!("{retire} backups moved")).code, 5);
     std::fs::create_dir(site.path("unmounted")).unwrap();
     assert_eq!(site.run(&format!("{retire} backups unmounted")).code, 5);
     site.json(&format!("{retire} backups"));

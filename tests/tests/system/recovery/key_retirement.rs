@@ -10,7 +10,7 @@ const RETIRE_DEVICE_KEY: &str = "keys retire --purpose device --key 1";
 
 #[track_caller]
 fn assert_refused(site: &Site, line: &str, naming: &str) {
-    let keyring = || fs::read(site.path("cluster/keyring.json")).unwrap();
+    let keyring = || fs::read(site.path(&site.name).join("keyring.json")).unwrap();
     let (before, ran) = (keyring(), site.run(line));
     assert!(ran.code == 5 && ran.stderr.contains(naming), "{line}: {} {}", ran.code, ran.stderr);
     assert!(keyring() == before);
@@ -57,6 +57,28 @@ async fn a_device_key_stays_until_the_backups_that_need_it_are_gone() {
     fs::remove_dir_all(site.path("backups/node-1/before-rotation")).unwrap();
     site.json(RETIRE_DEVICE_KEY);
     site.json(&site.restore_first("--from backups --check"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_nodes_keep_a_device_key_for_the_backups_of_the_old_ones() {
+    let (_shared, mut old) = Shared::start(1, &tests::programs()).await;
+    let backup = old.json(&old.backup("backups"))["backup"].as_str().unwrap().to_owned();
+    old.cut_power();
+    let mut new = old.replacement("new", 1).await;
+    new.restore("--from backups");
+    new.start().await;
+    new.json("keys stage --all");
+    promote(&mut new).await;
+    assert_refused(&new, RETIRE_DEVICE_KEY, &backup);
+
+    // Those backups never need a later key.
+    new.json(&format!("{RETIRE_DEVICE_KEY} --force"));
+    new.json("keys stage --purpose device");
+    new.json("keys promote --purpose device");
+    until("the next retirement", || {
+        (new.run("keys retire --purpose device --key 2").code == 0).then_some(())
+    })
+    .await;
 }
 
 /// A cluster with a backup, one unsold terminal, a station with quota left, and no terminal that has connected.

@@ -1,6 +1,6 @@
 //! A single server starts with its clock 40 days after its last log entry.
 
-use super::site::{faketime, reports};
+use super::site::{faketime, kernel_clock, reports};
 use crate::support::muster_json;
 use events::license::Claims;
 use events::license::token::unverified_claims;
@@ -36,10 +36,7 @@ impl Server {
             return None;
         };
         let staged = tests::staged_on(1, &tests::programs(), 4).await;
-        let library = staged.dir.path().join("kernel_clock.so");
-        let source = tests::root().join("tests/tests/system/recovery/kernel_clock.c");
-        let built = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status();
-        assert!(built.unwrap().success());
+        let library = kernel_clock(staged.dir.path());
         let ahead = vec![
             ("LD_PRELOAD", format!("{} {}", library.display(), faketime.display())),
             ("KERNEL_CLOCK", staged.dir.path().join("kernel-clock").display().to_string()),

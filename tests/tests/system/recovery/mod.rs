@@ -29,6 +29,7 @@ mod survivors;
 mod test_copy;
 mod two_recoveries;
 mod undone;
+mod unsigned_takeover;
 mod upload;
 
 use crate::released::programs::Cluster;
@@ -55,6 +56,15 @@ impl Cluster {
         let ran = self.try_run(line);
         assert!(ran.code == code && ran.stderr.contains(cause), "{line}: {} {}", ran.code, ran.stderr);
     }
+}
+
+/// Damages one entry in a data directory of the site `cluster`, or in a backup's copy of it.
+fn damage_entry(site: &site::Site, data: &Path, index: u64) {
+    let keyring = ops_replay::read_keyring(&site.path("cluster/keyring.json")).unwrap();
+    let mut logs = ops_replay::open_logs(&[data.to_owned()], &keyring).unwrap();
+    let mut entries = std::iter::from_fn(|| logs.next_entry().unwrap());
+    let entry = entries.find(|it| it.entry.at.index == index).unwrap();
+    flip_bit(&entry.file, 8 * (entry.offset as usize + 40));
 }
 
 fn flip_bit(file: &Path, bit: usize) {

@@ -1,7 +1,7 @@
 //! The health issue of a cluster whose data would be lost with its disks.
 
-use super::site::{Shared, Site};
-use nodes_api::health_issues::NO_BACKUP;
+use super::site::{Shared, Site, faketime};
+use nodes_api::health_issues::{BACKUP_OLD, NO_BACKUP};
 use tests::wait::until;
 
 /// The command must succeed in either case, because installations and updates wait for that.
@@ -35,4 +35,16 @@ async fn a_rehearsal_needs_no_backup() {
     rehearsal.restore("--from backups --rehearsal");
     rehearsal.start().await;
     assert!(!reports_no_backup(&rehearsal));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_that_is_dated_in_the_future_becomes_overdue() {
+    if faketime().is_none() {
+        return testkit::skip("there is no libfaketime, so no clock was set ahead");
+    }
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    site.clock_offset = 40 * 86_400;
+    site.json(&site.backup("backups --upload true --max-age 3s"));
+    site.clock_offset = 0;
+    site.until_all_report(&BACKUP_OLD).await;
 }

@@ -91,6 +91,8 @@ async fn one_surviving_disk_keeps_revocations_and_erasures_for_all_nodes_and_thr
     let [("device_revocation", _), ("erasure", _)] = listed(&report, erased)[..] else { panic!("{report}") };
     let selection = format!("{revocation},{leaked},{late},{stolen},{owned},{erased},court");
     site.json(&site.roll_back(3, &format!("{until_point} --repeat {selection}")));
+    let note = fs::read_to_string(site.path("cluster/nodes/3/data/restored.json")).unwrap();
+    assert!(note.contains(owned) && !note.contains("receipt"), "{note}");
     for node in [1, 2] {
         assert_eq!(site.json(&site.roll_back(node, &until_point))["undone"], json!([]));
         site.boot_node(node);
@@ -161,8 +163,37 @@ async fn a_surviving_disk_with_a_damaged_tail_still_yields_its_revocations() {
     let report = site.json(&site.roll_back(1, &format!("--until {point} --dry-run")));
     site.damage_record_of_commit("cluster/nodes/1/data.old", listed(&report, &leaked)[0].1);
 
-    assert_eq!(site.run(&site.roll_back(1, &format!("--until {point}"))).code, 2);
-    site.json(&site.roll_back(1, &format!("--until {point} --repeat all")));
+    for options in ["", "--repeat all"] {
+        assert_eq!(site.run(&site.roll_back(1, &format!("--until {point} {options}"))).code, 2);
+    }
+    site.json(&site.roll_back(1, &format!("--until {point} --repeat possible")));
+    site.start().await;
+    assert!(!site.accepts("leaked"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_owner_whose_session_is_lost_must_be_excluded() {
+    let (mut shared, mut site) = Shared::start(1, &tests::programs()).await;
+    let leaked = site.create_token("leaked");
+    let point = site.applied().await;
+    let (home, agent) = &mut shared.staged.stage.agents[0];
+    agent.stop().await.unwrap();
+    *agent = home.run().unwrap();
+    let (device, heartbeats) = (home.device, || agent.acknowledged(home.device).unwrap().len());
+    let before = heartbeats();
+    until("the new session", || (heartbeats() > before + 1).then_some(())).await;
+    site.json(&format!("device confirm-owner {device} --reason receipt"));
+    site.json(&format!("token revoke {leaked} --reason test"));
+    site.json(&site.backup("backups"));
+    site.lose_data();
+
+    for selection in ["all".to_owned(), device.to_string()] {
+        let refused = site.run(&site.roll_back(1, &format!("--until {point} --repeat {selection}")));
+        assert!(refused.code == 2 && refused.stderr.contains("--repeat possible"), "{}", refused.stderr);
+        assert!(!site.path(&site.data()).exists());
+    }
+    let report = site.json(&site.roll_back(1, &format!("--until {point} --repeat possible")));
+    assert_eq!(report["repeated"], json!([leaked]));
     site.start().await;
     assert!(!site.accepts("leaked"));
 }

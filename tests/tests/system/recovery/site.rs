@@ -132,6 +132,15 @@ pub fn faketime() -> Option<PathBuf> {
     libraries.map(|it| it.path().join("faketime/libfaketimeMT.so.1")).find(|it| it.exists())
 }
 
+/// Builds a library that replaces the kernel's clock status with that in the file `$KERNEL_CLOCK`.
+pub fn kernel_clock(dir: &Path) -> PathBuf {
+    let library = dir.join("kernel_clock.so");
+    let source = tests::root().join("tests/tests/system/recovery/kernel_clock.c");
+    let built = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status();
+    assert!(built.unwrap().success());
+    library
+}
+
 /// Sells one code through a reseller of this name. Returns the log index if the cluster confirms the sale.
 pub async fn sell(api: &Api, reseller: &str) -> Option<LogIndex> {
     let plan =

@@ -1,8 +1,7 @@
 //! A restore in place never drops the changes in an old data directory beside the node's own.
 
-use super::flip_bit;
+use super::damage_entry;
 use super::site::{Shared, Site, sell};
-use ops_replay::{open_logs, read_keyring};
 use std::fs;
 
 impl Site {
@@ -72,16 +71,15 @@ async fn intact_sales_after_damage_are_given_up_only_on_request() {
     let damaged = sell(&site.api(), "damaged").await.unwrap();
     site.until("later entries follow", |all| all[0].applied > damaged + 1).await;
     site.fail_after_sale("intact", "data.old").await;
-    let keyring = read_keyring(&site.path("cluster/keyring.json")).unwrap();
-    let mut logs = open_logs(&[site.path("cluster/nodes/1/data.old")], &keyring).unwrap();
-    let mut entries = std::iter::from_fn(|| logs.next_entry().unwrap());
-    let entry = entries.find(|it| it.entry.at.index == damaged).unwrap();
-    flip_bit(&entry.file, 8 * (entry.offset as usize + 40));
+    damage_entry(&site, &site.path("cluster/nodes/1/data.old"), damaged);
 
     let refused = site.run(&site.restore_first("--from backups"));
     assert!(refused.code == 5 && !site.path(&site.data()).exists(), "{}", refused.stderr);
     let point = refused.stderr.rsplit_once("--until ").unwrap().1.trim_end_matches(['`', '\n']);
-    site.json(&format!("backup restore --config {} --from backups --until {point}", site.config(1)));
+    site.json(&format!(
+        "backup restore --config {} --from backups --until {point} --repeat possible",
+        site.config(1)
+    ));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,11 +3,15 @@
 use super::site::{Shared, Site, reports};
 use nodes::config::NodeConfig;
 use nodes_api::health_issues::{FENCED, PREDECESSOR_RUNNING};
+use nodes_storage::disk::OsDisk;
+use nodes_storage::history_record::HistoryRecord;
 use ops_demo::children::Child;
 use ops_demo::cluster::nats::spawn_server;
+use std::time::Duration;
+use tests::wait::until;
 
 /// A NATS server that no terminal knows.
-struct PrivateNats {
+pub(super) struct PrivateNats {
     url: String,
     shared_url: String,
     _server: Child,
@@ -15,7 +19,7 @@ struct PrivateNats {
 
 impl PrivateNats {
     /// Starts the server, and points the stopped site at it.
-    fn for_site(shared: &Shared, site: &Site) -> Self {
+    pub fn for_site(shared: &Shared, site: &Site) -> Self {
         let address = ops_demo::ports::free(1).unwrap()[0].to_string();
         let config = std::fs::read_to_string(site.path("nats/nats.conf")).unwrap();
         let config = config.replace(&shared.staged.stage.nats.address.to_string(), &address);
@@ -78,4 +82,31 @@ async fn a_recovery_without_terminals_fences_old_nodes_that_return() {
     old.boot();
     old.until_all_report(&FENCED).await;
     new.sell("served").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backup_of_an_unused_copy_does_not_win_over_a_later_one_of_production() {
+    let (shared, mut production) = Shared::start(1, &tests::programs()).await;
+    production.json(&production.backup("backups"));
+    let mut copy = production.replacement("copy", 1).await;
+    let _nats = PrivateNats::for_site(&shared, &copy);
+    production.cut_power();
+    production.hide_peers();
+    production.start().await;
+    copy.restore("--from backups");
+    copy.start().await;
+    let data = copy.path(&copy.data());
+    until("the search ends", || HistoryRecord::read(&OsDisk, &data).ok()?.is_unopposed.then_some(())).await;
+    let of_copy = copy.json(&copy.backup("backups"));
+    assert_eq!(of_copy["history"]["replaced"], serde_json::json!([1]));
+    // A generation counts whole seconds.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    production.sell("later").await;
+    let of_production = production.json(&production.backup("backups"));
+
+    let refused = production.run(&production.restore_first("--from backups --check"));
+    let is_shown = |it: &serde_json::Value| refused.stderr.contains(it["backup"].as_str().unwrap());
+    assert!(refused.code == 2 && is_shown(&of_copy) && is_shown(&of_production), "{}", refused.stderr);
+    let chosen = production.json(&production.restore_first("--from backups --check --generation 1"));
+    assert_eq!(chosen["backup"], of_production["backup"]);
 }

@@ -185,3 +185,24 @@ fn more_changes_than_one_entry_can_hold_are_all_repeated() {
     }
     assert_eq!(cluster.rolled_back().logins().filter(|login| login.is_revoked).count(), 4_200);
 }
+
+#[test]
+fn an_erasure_in_a_later_history_conceals_the_reasons_of_the_replaced_one() {
+    let [(mut replaced, _), (mut later, _)] = [Cluster::new(), Cluster::new()];
+    replaced.write(
+        "kim",
+        vec![LoginRevoked { name: "sam".into(), by: "kim".into(), reason: "left".into() }.into()],
+    );
+    replaced.write("kim", vec![order(OperationKind::Revoke)]);
+    let (devices, key) = (vec![factory::device_id(0)], ReferenceKey([1; 32]));
+    later.write("kim", vec![CustomerErased { licenses: Vec::new(), devices, key, by: "kim".into() }.into()]);
+
+    let mut scan = UndoneScan::new(replaced.backup.clone());
+    for history in [&replaced, &later] {
+        scan.continue_from(history.backup.clone());
+        for (index, entry) in (history.backup.applied() + 1..).zip(&history.later) {
+            scan.read(index, entry).unwrap();
+        }
+    }
+    assert_eq!(Vec::from_iter(scan.finish().into_iter().map(|it| it.reason)), ["left", "(erased)", ""]);
+}

@@ -105,7 +105,7 @@ async fn a_node_that_was_down_during_its_removal_learns_of_it_and_remembers_it()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fenced_node_serves_no_customer_data_until_the_fence_is_lifted() {
     let (_shared, mut old) = Shared::start(1, &tests::programs()).await;
-    create_token(&old, "leaked", "viewer");
+    create_token(&old, "leaked", "admin");
     old.json(&old.backup("backups"));
     old.cut_power();
     let mut new = old.replacement("new", 1).await;
@@ -118,13 +118,18 @@ async fn a_fenced_node_serves_no_customer_data_until_the_fence_is_lifted() {
     assert_reports_only_on_itself(&client(&old, "leaked", &[1])).await;
     let both = Context { apis: [old.context().apis, new.context().apis].concat(), ..new.context() };
     assert_eq!(get(&Api::of(&both).unwrap(), "/v1/devices").await, Ok(()));
+    assert_eq!(old.run("backup take-over --context leaked/context.json").code, 3);
+    assert_eq!(old.run("backup take-over").code, 4, "the new cluster is serving");
 
     new.cut_power();
     old.cut_power();
     old.boot();
     assert_reports_only_on_itself(&old.api()).await;
     old.until_all_report(&FENCED).await;
-    old.json("backup fence lift");
+    for command in ["take-over", "fence lift"] {
+        assert_eq!(old.run(&format!("backup {command} --context leaked/context.json")).code, 3);
+    }
+    assert_eq!(old.json("backup fence lift")["duplicate"], false);
     old.start().await;
     assert_eq!(get(&old.api(), "/v1/devices").await, Ok(()));
 }

@@ -123,8 +123,10 @@ impl Clocks {
             libraries.map(|it| it.path().join("faketime/libfaketimeMT.so.1")).find(|it| it.exists())?;
         let (clocks, program) = (Clocks(dir.join("offset")), dir.join("muster-with-offset"));
         let script = format!(
-            "#!/bin/sh\nexport FAKETIME_TIMESTAMP_FILE='{}' FAKETIME_CACHE_DURATION=1 DONT_FAKE_MONOTONIC=1\nLD_PRELOAD='{}' exec '{}' \"$@\"\n",
+            "#!/bin/sh\nexport FAKETIME_TIMESTAMP_FILE='{}' FAKETIME_CACHE_DURATION=1 DONT_FAKE_MONOTONIC=1\nKERNEL_CLOCK='{}' LD_PRELOAD='{} {}' exec '{}' \"$@\"\n",
             clocks.0.display(),
+            dir.join("kernel-clock").display(),
+            crate::recovery::site::kernel_clock(dir).display(),
             library.display(),
             tests::muster().display()
         );
@@ -168,8 +170,13 @@ async fn clocks_two_days_ahead_and_log_time_that_followed_them_are_reported_ever
     observer.sees_all_clear().await;
     assert!(stage.cluster.statuses().await.iter().all(|status| seconds_ahead(status) == 0));
 
-    // To a starting node, the jump looks like cluster downtime, so it adopts the new time immediately.
+    // To a starting node, the jump looks like cluster downtime, so the leader waits for its time service.
     restart_all(&mut stage.cluster, &clocks, TWO_DAYS_SECONDS).await;
+    let doubts = |status: &Status| crate::recovery::site::reports(status, &CLOCKS_JUMPED);
+    status_until(&stage.cluster, "the doubt", doubts).await;
+    beats(stage, 6).await;
+    assert!(stage.cluster.statuses().await.iter().all(|status| seconds_ahead(status) == 0));
+    std::fs::write(staged.dir.path().join("kernel-clock"), "synchronized").unwrap();
     status_until(&stage.cluster, "the new time", |status| seconds_ahead(status) > TWO_DAYS_SECONDS - 60)
         .await;
     observer.sees_all_clear().await;

@@ -31,7 +31,7 @@ use std::path::PathBuf;
 ///
 /// Exit status 4: a member is still the leader.
 ///
-/// Exit status 5: the backup is truncated or damaged, and no sound one has all of its entries.
+/// Exit status 5: the backup is truncated or damaged, and no sound one or surviving data directory has all of its entries.
 #[derive(Args)]
 pub(crate) struct RestoreArguments {
     /// Node configuration file (TOML) [default: that of the node that `muster cluster install` installed]
@@ -106,8 +106,8 @@ pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<
         with_code(error)
     })?;
     let SoundBackup { backup, damaged } = with_progress(global, |progress| match arguments.check {
-        true => backup.check(progress).map(|()| SoundBackup { backup, damaged: Vec::new() }),
-        false => catalog.sound(backup, node, progress),
+        true => backup.check(progress).map(|()| SoundBackup { backup: backup.clone(), damaged: Vec::new() }),
+        false => catalog.sound(backup, node, (&config.storage(), &arguments.also), progress),
     })?;
     notes
         .extend(damaged.iter().map(|it| format!("the backup {} is damaged or incomplete", it.dir.display())));
@@ -126,7 +126,7 @@ pub(super) async fn run(global: &Global, arguments: RestoreArguments) -> Result<
         keyring,
         target,
         catalog: &catalog,
-        backup,
+        backup: &backup,
         damaged,
         notes,
         theft,

@@ -28,6 +28,9 @@ pub(super) struct Preview {
     left_out: Option<LeftOut>,
     pub voters: BTreeSet<NodeId>,
     pub undone: Vec<UndoneChange>,
+    /// Why that list may lack changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub incomplete: Option<String>,
     /// The IDs of those that are logged again.
     pub repeated: Vec<String>,
     notes: Vec<String>,
@@ -102,6 +105,7 @@ impl Preview {
             voters,
             notes,
             undone: Vec::new(),
+            incomplete: None,
             repeated: Vec::new(),
         }
     }
@@ -117,6 +121,7 @@ impl std::fmt::Display for Preview {
             voters,
             notes,
             undone,
+            incomplete,
             repeated,
         } = self;
         writeln!(
@@ -135,6 +140,7 @@ impl std::fmt::Display for Preview {
         if !undone.is_empty() {
             write!(f, "\nundone:  {}", super::restore_undone::describe(undone, repeated))?;
         }
+        incomplete.iter().try_for_each(|why| write!(f, "\nunread:  {why}"))?;
         write!(f, "\nmembers: node IDs {}", joined(voters, ", "))?;
         notes.iter().try_for_each(|note| write!(f, "\nnote:    {note}"))
     }

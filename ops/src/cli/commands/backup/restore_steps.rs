@@ -22,7 +22,7 @@ use nodes_client::exit::usage;
 use nodes_client::stderr::say;
 use nodes_storage::backup::{
     self, Backup, BackupCatalog, Destinations, LastBackup, RestoreNote, RestoreOutcome, RestorePlan,
-    RestoreRequest, RestoreTarget, Selection, generation_at,
+    RestoreRequest, RestoreTarget, generation_at,
 };
 use nodes_storage::disk::OsDisk;
 use nodes_storage::history_record::RecordedMember;
@@ -89,6 +89,9 @@ impl Restore<'_> {
             also,
             damaged: &self.damaged,
             passed_over: &passed_over,
+            successor: generation
+                .filter(|_| !self.arguments.check)
+                .and_then(|it| self.catalog.successor_of(it)),
             uses_survivors: !self.arguments.check,
             keeps_generation: generation.is_some(),
             allows_old_keyring: self.arguments.allow_stolen_keys,
@@ -156,17 +159,15 @@ impl Restore<'_> {
         let loss = refuse_avoidable_loss(&plan, self.target, voters.len());
         let obstacle = if arguments.dry_run { obstacle.or(loss.err()) } else { loss.map(|()| None)? };
         let mut note = self.note(&plan, &voters, predecessors);
-        Selection { changes: note.repeat, reviewed: note.reviewed } =
-            arguments.undone.select(&outlook.undone)?;
+        let selection = arguments.undone.select(&outlook)?;
+        let undecided = arguments.undone.require_decision(&outlook, &selection);
+        note.store_selection(selection, &self.keyring);
         if !note.fits_in_file() {
             return Err(usage(
                 "--repeat selects too many changes; select fewer, and save the others with --export",
             ));
         }
         let mut notes = self.notes.clone();
-        notes.extend(outlook.lost_owners.iter().map(|device| {
-            format!("the confirmed owner of {device} cannot be repeated, because its session is lost; confirm it again")
-        }));
         for (node, member) in &outlook.members {
             if member.is_some() { &mut note.added_members } else { &mut note.former_members }.push(*node);
             notes.extend(
@@ -182,15 +183,9 @@ impl Restore<'_> {
         if self.is_rebuild() && voters.iter().any(is_old) && !is_old(&config.node) {
             notes.push("this node joined after the backup, so older nodes may not know it. Before you start any node, list all members in `[[members]]` on every node, and restore them again".to_owned());
         }
-        notes.extend(
-            outlook
-                .incomplete
-                .map(|why| format!("the members and the undone changes may be incomplete: {why}")),
-        );
         let mut preview = Preview::of(&plan, self.target, voters, (&self.keyring, notes));
-        preview.undone = outlook.undone;
+        (preview.undone, preview.incomplete) = (outlook.undone, outlook.incomplete);
         preview.repeated = note.repeat.iter().map(|change| change.id.clone()).collect();
-        let undecided = arguments.undone.require_decision(&preview.undone);
         if arguments.dry_run {
             arguments.undone.export(&preview.undone)?;
             let obstacle = obstacle
@@ -214,9 +209,7 @@ impl Restore<'_> {
         if let Some(max_age_seconds) = self.upload_interval().filter(|_| !arguments.rehearsal) {
             LastBackup { taken_at: now(), max_age_seconds }.write_upload(&written.data_directory)?;
         }
-        if backup.summary.node == config.node {
-            Destinations::restore(&written.data_directory, backup)?;
-        }
+        Destinations::restore(&written.data_directory, self.catalog)?;
         if let Some(record) = self.theft {
             record.write(&OsDisk, &written.data_directory)?;
         }
@@ -282,6 +275,7 @@ impl Restore<'_> {
             without: self.arguments.without.clone(),
             rebuilt_in_term: None,
             repeat: Vec::new(),
+            reasons: None,
             reviewed: None,
             added_members: Vec::new(),
             former_members: former.filter(|id| self.is_rebuild() && !voters.contains(id)).collect(),

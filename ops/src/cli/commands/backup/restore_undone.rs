@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
+use nodes::node::RestoreOutlook;
 use nodes_client::exit::usage;
 use nodes_client::files::write_public;
 use nodes_storage::backup::UndoneKind::{
@@ -10,7 +11,7 @@ use nodes_storage::backup::UndoneKind::{
 };
 use nodes_storage::backup::{Selection, UndoneChange, UndoneKind};
 use ops_present::dirs::create_dir;
-use ops_present::output::{Column, name_of, table};
+use ops_present::output::{Column, joined, name_of, table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
@@ -27,8 +28,8 @@ const EXPORTS: [(&str, UndoneKind, Option<UndoneKind>); 6] = [
 
 #[derive(Args)]
 pub(super) struct UndoneArguments {
-    /// The undone security changes to log again: `all`, `none`, or IDs and entry numbers from --dry-run. Required if
-    /// the restore lists any
+    /// The undone security changes to log again: `all`, `none`, IDs and entry numbers from --dry-run, or `possible`,
+    /// which omits those that cannot be read or repeated. Required if the restore lists any, or its list is incomplete
     #[arg(long, value_name = "ID", value_delimiter = ',', conflicts_with = "check")]
     repeat: Vec<String>,
     /// Write the IDs for undone changes of devices and logins, and for erasures, to this directory, in one file for
@@ -38,9 +39,36 @@ pub(super) struct UndoneArguments {
 }
 
 impl UndoneArguments {
-    /// The refusal of a restore that would undo changes without the operator's decision.
-    pub(super) fn require_decision(&self, undone: &[UndoneChange]) -> Result<()> {
-        if undone.is_empty() || !self.repeat.is_empty() {
+    fn words(&self) -> BTreeSet<String> {
+        self.repeat.iter().map(|word| word.trim().to_ascii_lowercase()).collect()
+    }
+
+    /// The refusal of a restore that would undo changes without the operator's decision, or repeat less than was asked.
+    pub(super) fn require_decision(&self, outlook: &RestoreOutlook, selection: &Selection) -> Result<()> {
+        let mut lost =
+            selection.changes.iter().filter(|it| outlook.lost_owners.contains(&it.origin)).peekable();
+        let incomplete =
+            outlook.incomplete.as_ref().filter(|_| self.repeat.is_empty() || self.words().contains("all"));
+        let mut obstacles = Vec::from_iter(incomplete.map(|why| {
+            format!(
+                "the list of undone security changes is incomplete: {why}. Add an intact copy with --also"
+            )
+        }));
+        if lost.peek().is_some() {
+            obstacles.push(format!(
+                "the confirmed owner of {} cannot be repeated, because the restore loses that session. Confirm the \
+                 owner again afterwards",
+                joined(lost.map(|change| &change.id), ", ")
+            ));
+        }
+        if !obstacles.is_empty() {
+            return Err(usage(format!(
+                "{}.\nTo go on without those changes, pass `--repeat possible`, `--repeat none`, or other IDs and \
+                 entry numbers",
+                obstacles.join(".\n")
+            )));
+        }
+        if outlook.undone.is_empty() || !self.repeat.is_empty() {
             return Ok(());
         }
         Err(usage(
@@ -49,15 +77,18 @@ impl UndoneArguments {
         ))
     }
 
-    pub(super) fn select(&self, undone: &[UndoneChange]) -> Result<Selection> {
-        let words = BTreeSet::from_iter(self.repeat.iter().map(|word| word.trim().to_ascii_lowercase()));
+    pub(super) fn select(&self, outlook: &RestoreOutlook) -> Result<Selection> {
+        let (undone, words) = (&outlook.undone, self.words());
         let ids = BTreeSet::from_iter(undone.iter().map(|change| change.id.to_ascii_lowercase()));
         let entries = BTreeSet::from_iter(undone.iter().map(|change| change.origin.index.to_string()));
         if words.contains("none") && words.len() > 1 {
             return Err(usage("--repeat none cannot be combined with other values"));
         }
-        let is_known =
-            |word: &String| word == "all" || word == "none" || ids.contains(word) || entries.contains(word);
+        let is_known = |word: &String| {
+            ["all", "possible", "none"].contains(&word.as_str())
+                || ids.contains(word)
+                || entries.contains(word)
+        };
         if let Some(word) = words.iter().find(|word| !is_known(word)) {
             return Err(usage(format!(
                 "--repeat {word}: this restore lists no change with that ID or entry. If it is on another disk, pass \
@@ -68,6 +99,7 @@ impl UndoneArguments {
             // A hold can have a number as its name, which then does not mean an entry.
             let entry = change.origin.index.to_string();
             words.contains("all")
+                || words.contains("possible") && !outlook.lost_owners.contains(&change.origin)
                 || words.contains(&change.id.to_ascii_lowercase())
                 || words.contains(&entry) && !ids.contains(&entry)
         };

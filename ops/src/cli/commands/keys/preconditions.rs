@@ -225,7 +225,9 @@ pub(super) async fn retire_segment_key(
     for member in &status.members {
         let why = match uses.iter().find(|it| it.node == member.id).map(|it| &it.needed_by) {
             Some(None) => continue,
-            Some(Some(file)) => format!("may need segment key {key} until {file} has expired"),
+            Some(Some(file)) => {
+                format!("may need segment key {key} until {file} has expired or its backup is deleted")
+            }
             None => "does not respond, is not in the context, or cannot read its archive".to_owned(),
         };
         return Err(refusal(format!("{} {why}", member.name)));
