@@ -103,7 +103,7 @@ def load(path):
 
 
 def use_fast_transport():
-    """Saves a TLS handshake for each request to muster, and a socket for each one to the mock. switch.py does not use it."""
+    """Saves a TLS handshake for each request to muster, and a socket for each one to the mock."""
 
     def urlopen(request, **_):
         response = exchange(request.selector, request.data, request.headers)

@@ -29,8 +29,8 @@ TLS, WSS = f"tls://{HOST}:4222", f"wss://{HOST}"
 
 def case_standby():
     # A full run also outlasts the access token.
-    lease, standby = (14, 16) if QUICK else (180, 330)
-    cluster = Cluster("--heartbeat-ms 3000" if QUICK else "")
+    lease, standby = (60, 62) if QUICK else (180, 330)
+    cluster = Cluster()
     cluster.set_lease(lease)
     cluster.start_site()
     terminal = Terminal()

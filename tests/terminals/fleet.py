@@ -67,19 +67,6 @@ def block(guide: str, containing: str) -> str:
     return next(it for it in blocks if containing in it)
 
 
-def post(path: str, body: dict[str, Any]) -> Any:
-    login = '--cacert cluster/ca.pem --oauth2-bearer "$(cat cluster/operator.token)"'
-    return json.loads(shell(f"curl -fsS {login} --json '{json.dumps(body)}' https://127.0.0.1:7500{path}"))
-
-
-def new_code() -> str:
-    """The command line refuses the short leases of `set_lease`, so those codes come from the API."""
-    if not Path("plan.json").exists():
-        return shell("rm -f code.csv; muster code issue --count 1 --top-up --out code.csv >&2; tail -n 1 code.csv").split(",")[0]
-    plan = {**json.loads(Path("plan.json").read_text()), "term_seconds": 365 * 86_400}
-    return str(post("/v1/codes", {"count": 1, "reseller": "direct", "plan": plan, "top_up": "any_plan"})["codes"][0])
-
-
 class Cluster:
     def __init__(self, options: str = "", nodes: int = 1, callout: bool = True) -> None:
         options += " --auth-callout" if callout else ""
@@ -114,9 +101,10 @@ class Cluster:
         return json.loads(shell("curl -fsS http://127.0.0.1:8222/connz"))["connections"]
 
     def set_lease(self, seconds: int) -> None:
-        plan = {"name": "basic", "entitlements": [], "lease_seconds": seconds}
-        post("/v2/plans", {**plan, "reason": "test"})
-        Path("plan.json").write_text(json.dumps(plan))
+        """The shortest lease that the cluster accepts is 60 s, with a heartbeat every 30 s."""
+        if seconds < 120:
+            shell(f"muster cluster set-heartbeat {seconds // 2}s --reason test --yes")
+        shell(f"muster plan set basic --entitlement '' --lease {seconds}s --reason test --yes")
 
     def start_site(self, environment: str = "") -> None:
         start("authorizer", f"env {environment} muster authorizer --context edge/context.json --state-dir edge/state")
@@ -212,7 +200,7 @@ class Terminal:
 
     def enter_code(self) -> float:
         """Returns the time until the cluster has accepted the code, and the terminal may play."""
-        code = new_code()
+        code = shell("rm -f code.csv; muster code issue --count 1 --top-up --out code.csv >&2; tail -n 1 code.csv").split(",")[0]
         assert self.ask(ask="activate", code=code)["code_pending"]
         seconds = until("the code is accepted", lambda: (state := self.state())["play"] and not state["code_pending"], 120)
         assert self.state()["code_refused"] is None

@@ -20,7 +20,7 @@ from fleet import (
 from rotation_cases import Drill, status
 from wire import shell
 
-LEASE = 14 if QUICK else 180
+LEASE = 60 if QUICK else 180
 
 
 def on_partition():

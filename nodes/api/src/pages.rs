@@ -4,7 +4,7 @@
 use super::moment;
 use events::ids::{CodeBatchId, DeviceId, FlagId, LogIndex, LotId, RegionName, SourceId};
 use events::time::Timestamp;
-use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::shared::{Legitimacy, OperationKind};
 use projector::view::{
     CodeBatchView, DeviceSummary, FlagView, LicenseState, LicenseView, LotView, OperationView, SourceView,
     StationView,
@@ -51,8 +51,6 @@ page_query! {
         lot: LotId,
         /// The source that the device last used: `<region>.<source>`, or the name alone for all regions.
         source: SourceId,
-        /// Only devices with an open flag of this kind.
-        flag: FlagKind,
         /// The state of the device's license.
         license: LicenseState,
         /// `true` for previously seen devices that missed more than three heartbeats; `false` for the others.
@@ -133,17 +131,12 @@ pub struct DevicePage {
 page_query! {
     /// Filters for flags, which are listed newest first.
     FlagQuery {
-        /// `true` for open flags and `false` for closed ones; all flags if omitted. For a client without a
-        /// `User-Agent`, `false` also lists all flags.
+        /// `true` for open flags and `false` for closed ones; all flags if omitted.
         open: bool,
-        /// Flags of this kind. `code_reuse` includes all rules without `raises`, so prefer `rule`.
-        kind: FlagKind,
         /// Flags on this device.
         device: DeviceId,
         /// Flags on this source: `<region>.<source>`, or the name alone for all regions.
         source: SourceId,
-        /// The same as `rule`, which nodes up to 0.4.0 do not accept.
-        scenario: String,
         /// Omits what is in the flag groups of these rules, which are separated by commas.
         except_groups: String,
         /// Flags that were raised, confirmed or closed at this log index or later.
@@ -190,7 +183,7 @@ page_query! {
         /// `true` for licenses that were cancelled and not renewed since, whether or not they have ended; `false` for
         /// the others.
         cancelled: bool,
-        /// Also list the licenses that have no device. Defaults to true with `reference`, and otherwise to false.
+        /// `false` omits the licenses that have no device. Defaults to `true`.
         include_unassigned: bool,
         /// Only licenses that changed at or after this time. Pass `as_of` from the previous poll, or 0 for the first
         /// poll.
@@ -226,8 +219,7 @@ pub struct LicensePage {
 page_query! {
     /// Filters for commands, which are listed newest first.
     OperationQuery {
-        /// `true` for pending commands and `false` for completed ones; all commands if omitted. For a client without a
-        /// `User-Agent`, `false` also lists all commands.
+        /// `true` for pending commands and `false` for completed ones; all commands if omitted.
         open: bool,
         kind: OperationKind,
         /// Only commands for this device.

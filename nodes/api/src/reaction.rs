@@ -67,6 +67,7 @@ page_query! {
         open: bool,
         /// `true` for cases with a step that is awaiting approval; `false` for the others.
         asks: bool,
+        /// Cases whose flag has this value in `raises`.
         kind: FlagKind,
         /// Cases with this `rule_name`.
         rule: String,
@@ -131,10 +132,6 @@ page_query! {
     HeldQuery {
         /// Only steps of this policy.
         policy: String,
-        /// Only steps for flags of this kind.
-        kind: FlagKind,
-        /// The same as `rule`, which nodes up to 0.4.0 do not accept.
-        scenario: String,
         /// Omits what is in the flag groups of these rules, which are separated by commas.
         except_groups: String,
         /// Only steps with this `rule_name`.

@@ -239,7 +239,7 @@ mod tests {
             "counts": { "clone": 1, "ghost": 2 },
             "kinds": ["ghost", "replay"],
             "reason": "ghost",
-            "subjects": [{ "modem": "m-1" }, { "reseller": "north" }],
+            "subjects": [{ "id": "m-1", "type": "modem" }, { "id": "north", "type": "reseller" }],
         }));
         let known = Answer {
             reason: "ghost".to_owned(),
@@ -253,7 +253,7 @@ mod tests {
         assert_eq!(
             read.unknown_lines().replace(" is unknown to this version of muster", ""),
             "`comet`: changes: change comet, size 3\n`planet`: changes: change part_resumed, part (planet mars)\n\
-             `ghost`: counts: ghost 2\n`ghost`: kinds: ghost\n`modem`: subjects: modem m-1\n"
+             `ghost`: counts: ghost 2\n`ghost`: kinds: ghost\n`modem`: subjects: id m-1, type modem\n"
         );
     }
 

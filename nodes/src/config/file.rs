@@ -142,7 +142,7 @@ pub(super) struct WebhookFile {
     pub(super) url: String,
     /// The file with the signing secret. `muster webhook secret` generates one.
     pub(super) secret_file: PathBuf,
-    /// The event types to send, by name or as `noun.*`. By default, all except `code.*`. [type: list of names]
+    /// The event types to send, by name or as `noun.*`. By default, all. [type: list of names]
     #[serde(default)]
     pub(super) events: Vec<String>,
     /// CA certificates (PEM) to trust instead of the system's.

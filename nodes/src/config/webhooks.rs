@@ -20,7 +20,7 @@ pub struct WebhookConfig {
     /// Never printed: a token may be part of it.
     pub url: Secret,
     pub secret: SigningSecret,
-    /// Names of events, or `noun.*`; none means all but `code.*`.
+    /// Names of events, or `noun.*`; none means all.
     pub events: Vec<String>,
     /// CA certificates for verifying the receiver. Defaults to the system's CAs.
     pub ca_file: Option<PathBuf>,
@@ -33,7 +33,7 @@ pub struct WebhookConfig {
 impl WebhookConfig {
     #[must_use]
     pub fn wants(&self, kind: EventKind) -> bool {
-        self.events.is_empty() && kind.is_default() || self.events.iter().any(|filter| kind.matches(filter))
+        self.events.is_empty() || self.events.iter().any(|filter| kind.matches(filter))
     }
 }
 

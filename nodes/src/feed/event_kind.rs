@@ -130,13 +130,6 @@ impl EventKind {
         }
     }
 
-    /// Whether a webhook without a filter receives this type. Receivers written for an earlier release do not know the
-    /// others.
-    #[must_use]
-    pub const fn is_default(self) -> bool {
-        !matches!(self, EventKind::CodeVoided | EventKind::CodeRestored)
-    }
-
     /// Whether a filter matches: a whole name, or `noun.*`.
     #[must_use]
     pub fn matches(self, filter: &str) -> bool {

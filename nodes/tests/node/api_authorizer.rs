@@ -85,36 +85,6 @@ async fn a_new_service_address_is_logged_without_counting_as_an_anomaly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_cli_gets_placeholders_and_its_adoptions_keep_the_service_rules() {
-    let mut served = at_level_12().await;
-    let signed = |text: &str| json!({ "text": text, "by": "kim", "reason": "a test" });
-    let _: Done = served.done("/v1/scenarios", &signed(&shipped().text())).await;
-    let projector = served.members.core(1).projector().clone();
-    let service_rules = || {
-        let in_force = |fold: &Projector| fold.scenarios().unwrap().clone();
-        projector.read(in_force).iter().filter(|one| one.needs_level_12()).cloned().collect::<Vec<_>>()
-    };
-    let before = service_rules();
-    assert!(!before.is_empty());
-
-    let root = reqwest::Certificate::from_pem(served.authority.certificate().as_bytes()).unwrap();
-    let client = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
-    served.http = client.user_agent("muster/0.1.0").build().unwrap();
-    let read = served.get::<ScenariosInForce>("/v1/scenarios").await.adopted.unwrap().text;
-    assert!(read.contains("[scenario.service-flood]") && !read.contains("\"service_"), "{read}");
-
-    let own = "[scenario.own]\non = \"code_refused\"\ngroup_by = \"source\"\ncapacity = 5\n\
-               leak_every = \"2h\"\nraises = \"code_bruteforce\"\n";
-    let added: Done = served.done("/v1/scenarios", &signed(&format!("{read}\n{own}"))).await;
-    assert!(added.warning.is_none() && service_rules() == before);
-    let edited = read.replace("a request limit that is too low", "a limit that is too low");
-    let (_, refusal) = served.refused("/v1/scenarios", &signed(&edited)).await;
-    assert!(refusal.message.contains("can change the rule service-flood"), "{}", refusal.message);
-    let replaced: Done = served.done("/v1/scenarios", &signed(own)).await;
-    assert!(replaced.warning.unwrap().contains("service-flood") && service_rules() == before);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn every_flooding_terminal_is_flagged_even_beyond_the_log_budget() {
     let rules = shipped().without(&["service-flood-continues".to_owned()]);
     for size in [30, 1_200] {
@@ -191,36 +161,17 @@ async fn viewers_behind_an_untrusted_cdn_are_a_health_issue_and_sharing_viewers_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_cli_edits_the_policies_without_losing_their_confinement() {
+async fn a_request_without_a_user_agent_gets_the_policies_and_rules_as_adopted() {
     let mut served = served().await;
     fleet(&served, 1).await;
     let signed = |text: &str| json!({ "text": text, "by": "kim", "reason": "a test" });
     let _: Done = served.done("/v1/policies", &signed(policy::SHIPPED)).await;
     let root = reqwest::Certificate::from_pem(served.authority.certificate().as_bytes()).unwrap();
     let client = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
-    served.http = client.user_agent("muster/0.3.0").build().unwrap();
-    let shown = served.get::<Policies>("/v1/policies").await.adopted.unwrap().text;
-    assert!(!policy::read(&shown).unwrap().iter().any(policy::Policy::confines));
-    let _: Done = served.done("/v1/policies", &signed(&shown.replace("15m", "20m"))).await;
-    let adopted = served.members.core(1).projector().read(Projector::policies).unwrap();
-    assert_eq!(adopted.text, policy::SHIPPED.replace("15m", "20m"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_back_test_gives_a_released_cli_only_the_fields_that_it_knows() {
-    let mut served = served().await;
-    fleet(&served, 1).await;
-    let adopted = json!({ "text": shipped().text(), "by": "kim", "reason": "a test" });
-    let _: Done = served.done("/v1/scenarios", &adopted).await;
-    for (version, knows_customers) in [("0.3.0", false), ("0.4.0", true)] {
-        let root = reqwest::Certificate::from_pem(served.authority.certificate().as_bytes()).unwrap();
-        let client = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
-        served.http = client.user_agent(format!("muster/{version}")).build().unwrap();
-        let tried = json!({ "policies": policy::SHIPPED });
-        let report: Value = served.done("/v1/scenarios/back-test", &tried).await;
-        let rules = report["scenarios"].as_array().unwrap();
-        let groups_by = |field: &str| rules.iter().any(|rule| rule["group_by"] == field);
-        assert_eq!((rules.len(), groups_by("device")), (shipped().len(), true));
-        assert_eq!(groups_by("customer"), knows_customers, "{version}");
-    }
+    served.http = client.build().unwrap();
+    let _: Done = served.done("/v1/scenarios", &signed(&shipped().text())).await;
+    assert_eq!(served.get::<Policies>("/v1/policies").await.adopted.unwrap().text, policy::SHIPPED);
+    assert_eq!(served.get::<ScenariosInForce>("/v1/scenarios").await.adopted.unwrap().text, shipped().text());
+    let report: Value = served.done("/v1/scenarios/back-test", &json!({ "policies": policy::SHIPPED })).await;
+    assert!(report["scenarios"].as_array().unwrap().iter().any(|rule| rule["group_by"] == "customer"));
 }

@@ -131,7 +131,13 @@ async fn a_payment_does_not_revive_a_sold_terminal() {
     let device = shop.pay_until(400).await["device"].take();
     shop.v2("detach", json!({})).await;
     assert_eq!(shop.pay_until(500).await["device"], Value::Null);
-    assert_eq!(shop.served.get::<Value>("/v1/licenses").await["licenses"], json!([]));
+    for (query, count) in
+        [("", 1), ("?changed_since=0", 1), ("?include_unassigned=true", 1), ("?include_unassigned=false", 0)]
+    {
+        let page: Value = shop.served.get(&format!("/v1/licenses{query}")).await;
+        let unassigned = page["licenses"].as_array().unwrap().iter().map(|it| &it["unassigned"]);
+        assert_eq!(Vec::from_iter(unassigned), vec![&json!(true); count], "{query}");
+    }
     let sold: Value = shop.served.get(&format!("/v1/devices/{}", device.as_str().unwrap())).await;
     assert_eq!(sold["summary"]["service"]["reason"], "no_license");
 }

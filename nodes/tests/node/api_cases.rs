@@ -163,13 +163,13 @@ async fn a_step_held_by_the_circuit_breaker_is_listed_and_released_or_dropped_by
     let why = json!({ "by": "kim", "reason": "what is this?" });
     let _: Done = served.done("/v1/breaker/trip", &why).await;
     let device = convicted(&served, "{ restrict = \"24h\" }").await;
-    let held: HeldPage = served.get("/v1/operations/held?policy=clone&kind=clone").await;
+    let held: HeldPage = served.get("/v1/operations/held?policy=clone&rule=clone").await;
     assert_eq!((held.count, held.next), (1, None));
     let step = &held.steps[0];
-    assert_eq!((&step.subject, step.scenario.as_ref()), (&FlagSubject::Device(device), None));
-    assert_eq!(served.get::<HeldPage>("/v1/operations/held?scenario=replay").await.steps, []);
+    assert_eq!(step.subject, FlagSubject::Device(device));
+    assert_eq!(served.get::<HeldPage>("/v1/operations/held?rule=replay").await.steps, []);
     assert_eq!(served.get::<HeldPage>("/v1/operations/held?rule=clone").await.steps, held.steps);
-    assert_eq!(step.rule_name.as_deref(), Some("clone"));
+    assert_eq!(step.rule_name, "clone");
     let status: Status = served.get("/v1/status").await;
     assert_eq!((status.held_steps, status.breaker.tripped), (1, true));
 

@@ -102,7 +102,7 @@ async fn resubmitted_codes_and_manifests_change_nothing() {
     assert_eq!((first.imported, again.imported, again.duplicate), (2, 0, 2));
     let issue = json!({
         "batch": CodeBatchId::from_bytes([9; 8]),
-        "plan": { "name": "basic", "entitlements": [], "term_seconds": 0, "lease_seconds": 60 },
+        "plan": { "name": "basic", "entitlements": [], "term_seconds": 0, "lease_seconds": 3600 },
         "reseller": "corner shop",
         "codes": [ActivationCode::generate(&mut EntropyRng(&OsEntropy)).to_string()],
     });
@@ -122,7 +122,7 @@ async fn a_plan_is_sold_only_if_its_license_token_can_be_made() {
         name: "all of it".to_owned(),
         entitlements: vec!["e".repeat(64); count],
         term_seconds: 0,
-        lease_seconds: 60,
+        lease_seconds: 3600,
     };
     let most = (0..=32).rev().find(|count| plan_fits(&plan(*count)).is_ok()).unwrap();
     assert!(most < 32, "the fold takes 32");

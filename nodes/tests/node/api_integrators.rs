@@ -121,7 +121,7 @@ async fn a_refusal_keeps_the_connection_usable_or_announces_that_it_closes() {
 }
 
 fn issue(code: &str) -> Value {
-    let plan = json!({ "name": "basic", "entitlements": [], "term_seconds": 0, "lease_seconds": 60 });
+    let plan = json!({ "name": "basic", "entitlements": [], "term_seconds": 0, "lease_seconds": 3600 });
     json!({ "batch": "0000000000000", "plan": plan, "reseller": "corner shop", "codes": [code] })
 }
 
@@ -150,7 +150,7 @@ async fn keyed(served: &Served, path: &str, key: &str, body: &str) -> (StatusCod
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_request_returns_the_same_generated_codes() {
     let served = served().await;
-    let plan = r#""plan":{"name":"basic","entitlements":[],"term_seconds":0,"lease_seconds":60}"#;
+    let plan = r#""plan":{"name":"basic","entitlements":[],"term_seconds":0,"lease_seconds":3600}"#;
     let first = format!(r#"{{"count":3,"reseller":"corner shop",{plan}}}"#);
     let spelled = format!(r#"{{ {plan}, "reseller": "corner shop", "codes": [], "count": 3 }}"#);
     let with_nulls = spelled.replace("[], \"count\"", "null, \"batch\": null, \"count\"");

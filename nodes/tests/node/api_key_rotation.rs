@@ -82,7 +82,7 @@ async fn a_stolen_import_key_gives_a_warning_and_a_retired_one_an_error() {
 }
 
 async fn order(served: &Served, key: &str) -> Value {
-    let plan = json!({ "name": "basic", "entitlements": [], "term_seconds": 0, "lease_seconds": 60 });
+    let plan = json!({ "name": "basic", "entitlements": [], "term_seconds": 0, "lease_seconds": 3600 });
     let request = served
         .http
         .post(format!("{}/v1/codes", served.url))

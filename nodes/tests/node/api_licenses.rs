@@ -195,7 +195,7 @@ async fn a_reissued_license_gets_a_new_code_and_used_or_mistyped_codes_are_refus
 
     let issue = json!({
         "batch": CodeBatchId::from_bytes([9; 8]),
-        "plan": { "name": "basic", "entitlements": [], "term_seconds": 0, "lease_seconds": 60 },
+        "plan": { "name": "basic", "entitlements": [], "term_seconds": 0, "lease_seconds": 3600 },
         "reseller": "corner shop",
         "codes": [fresh()],
     });

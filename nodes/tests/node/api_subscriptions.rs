@@ -132,10 +132,10 @@ async fn new_operations_reach_webhook_receivers_as_kinds_that_they_know() {
         all.until("the theft", |taken| taken.iter().any(|it| it.event["data"]["stolen"] == true)).await;
     let operations: Vec<_> = taken.iter().filter_map(|it| it.event["data"]["operation"].as_str()).collect();
     assert_eq!(operations, ["plan_changed", "topped_up", "paused", "moved_by_pause", "converted_to_code"]);
-    assert!(taken.iter().all(|it| !it.field("type").starts_with("code.")));
+    assert_eq!(taken.iter().filter(|it| it.field("type").starts_with("code.")).count(), 2);
     let taken = codes.until("both", |taken| taken.len() == 2).await;
     assert_eq!(Vec::from_iter(taken.iter().map(|it| it.field("type"))), ["code.voided", "code.restored"]);
-    assert!(!served.asked(TOKEN, "/v1/events/past?after=0").await.1.contains("is_void"));
+    assert!(served.asked(TOKEN, "/v1/events/past?after=0").await.1.contains("is_void"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -75,7 +75,7 @@ async fn a_clone_is_reported_as_signed_cloudevents_in_log_order() {
     }
     let flagged = &taken[place("device.flagged")];
     assert_eq!(flagged.field("subject"), device.to_string());
-    assert_eq!(flagged.event["data"]["kind"], "clone");
+    assert_eq!(flagged.event["data"]["rule_name"], "clone");
     assert!(!flagged.event["data"]["evidence"].as_array().unwrap().is_empty());
     let ids: BTreeSet<&str> = taken.iter().map(|delivery| delivery.field("id")).collect();
     assert_eq!(ids.len(), taken.len(), "each once");

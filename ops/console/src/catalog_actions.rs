@@ -19,7 +19,7 @@ use nodes_client::exit::refusal_of;
 use ops_present::output::counted;
 use ops_present::times::{self, Unit};
 use ops_present::uploads::top_up_of;
-use ops_present::views::sales::{DEFAULT_RESELLER, check_lease, heartbeat_millis};
+use ops_present::views::sales::DEFAULT_RESELLER;
 use projector::names::same;
 use provisioning::codes::{IssuedCodes, SaleTerms, TopUpKind};
 use std::collections::BTreeSet;
@@ -62,7 +62,6 @@ async fn issue(console: &Console, form: &Form) -> Result<Response> {
         top_up.is_none() || sold.plan.term_seconds > 0,
         "a top-up code needs a term, which is the time that it adds"
     );
-    check_lease(sold.plan.lease_seconds, heartbeat_millis(&console.api).await)?;
     let request = IssueCodes {
         batch: None,
         plan: sold.plan.clone(),
@@ -136,9 +135,6 @@ async fn define_new_plan(console: &Console, form: &Form) -> Result<Notice> {
             "a plan with this name exists; choose another name, or edit it with `muster plan set`"
         );
         return Ok("This plan already exists, so nothing changed.".to_owned().into());
-    }
-    if let Some(seconds) = lease_seconds {
-        check_lease(seconds, heartbeat_millis(&console.api).await)?;
     }
     let (by, reason) = signature(console, form);
     let entitlements = entitlements.into_iter().collect();

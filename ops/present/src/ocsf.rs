@@ -11,13 +11,14 @@
 use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
-use projector::view::{FlagDecision, FlagSubject, FlagView, ScenarioFinding, TypedId};
+use projector::view::{FlagDecision, FlagSubject, FlagView, ScenarioFinding};
 use serde_json::{Value, json};
 
 /// The OCSF schema version: the first in which a rule can be experimental and a resource has a role.
 const SCHEMA: &str = "1.6.0";
 const FINDINGS: u32 = 2;
 const DETECTION_FINDING: u32 = 2004;
+const MEDIUM: (u32, &str) = (3, "Medium");
 const ROLE_TARGET: (u32, &str) = (1, "Target");
 const ROLE_RELATED: (u32, &str) = (4, "Related");
 /// Kinds of subjects that can be recognized from their names.
@@ -54,34 +55,6 @@ pub fn detection_findings(cluster: ClusterId, flag: &FlagView, right: Option<boo
     event
 }
 
-/// Like [`detection_findings`], for a flag of a kind that this version does not know. `flag.kind` is ignored.
-#[must_use]
-pub fn findings_of_unknown_kind(
-    cluster: ClusterId,
-    flag: &FlagView,
-    right: Option<bool>,
-    kind: &str,
-) -> Vec<FindingEvent> {
-    let mut all = detection_findings(cluster, flag, right);
-    let rule = flag.found.as_ref().map_or(kind, |found| &found.scenario);
-    for FindingEvent { finding, .. } in &mut all {
-        let title = json!(format!("{kind} on {}", flag.subject));
-        finding["unmapped"]["rule_name"] = json!(rule);
-        if !flag.reports_only() {
-            (finding["severity_id"], finding["severity"]) = (json!(0), json!("Unknown"));
-        }
-        if flag.says().is_none() {
-            (finding["message"], finding["finding_info"]["desc"]) = (title.clone(), title.clone());
-        }
-        let info = &mut finding["finding_info"];
-        (info["title"], info["types"]) = (title, json!([kind]));
-        if flag.found.is_none() {
-            (info["analytic"]["name"], info["analytic"]["uid"]) = (json!(kind), json!(kind));
-        }
-    }
-    all
-}
-
 fn finding(
     (cluster, flag, right): (ClusterId, &FlagView, Option<bool>),
     activity: Activity,
@@ -102,7 +75,8 @@ fn finding(
         Activity::Confirm | Activity::Close => (4, "Resolved"),
     };
     let on_trial = flag.reports_only();
-    let (severity, severity_name) = if on_trial { (1, "Informational") } else { severity(flag.kind) };
+    let (severity, severity_name) =
+        if on_trial { (1, "Informational") } else { flag.raises.map_or(MEDIUM, severity) };
     let says = flag.says().unwrap_or_else(|| flag.reason().to_owned());
     let mut finding = json!({
         "activity_id": activity_id,
@@ -125,14 +99,13 @@ fn finding(
             "uid": flag.id.to_string(),
             "title": format!("{} on {}", flag.rule(), flag.subject),
             "desc": described(&says, flag.found.as_deref()),
-            "types": [flag.kind.as_str()],
             "created_time": flag.raised_at.as_millis(),
             "modified_time": at.as_millis(),
             "analytic": analytic(flag),
         },
         "resources": resources(flag),
         "evidences": [{ "data": { "log_indices": flag.evidence } }],
-        "unmapped": { "rule_name": flag.rule(), "about": TypedId::from(&flag.subject) },
+        "unmapped": { "rule_name": flag.rule(), "about": flag.subject },
         "metadata": {
             "version": SCHEMA,
             "product": { "name": "muster", "vendor_name": "muster", "version": env!("CARGO_PKG_VERSION") },
@@ -155,10 +128,9 @@ fn described(says: &str, found: Option<&ScenarioFinding>) -> String {
 
 /// The rule that raised the flag. A protocol check is named after the flag kind.
 fn analytic(flag: &FlagView) -> Value {
-    let (name, version, category) = match &flag.found {
-        Some(found) => (found.scenario.clone(), found.version, "scenario"),
-        None => (flag.kind.to_string(), 1, "protocol"),
-    };
+    let name = &flag.rule_name;
+    let (version, category) =
+        flag.found.as_ref().map_or((1, "protocol"), |found| (found.version, "scenario"));
     let (state, state_name) = if flag.reports_only() { (3, "Experimental") } else { (1, "Active") };
     json!({
         "type_id": 1,
@@ -206,7 +178,7 @@ const fn severity(kind: FlagKind) -> (u32, &'static str) {
         | FlagKind::ImpossibleTravel
         | FlagKind::Rollback
         | FlagKind::Tamper
-        | FlagKind::Downgrade => (3, "Medium"),
+        | FlagKind::Downgrade => MEDIUM,
         FlagKind::Silence => (2, "Low"),
     }
 }
@@ -221,8 +193,9 @@ mod tests {
     fn flag() -> FlagView {
         serde_json::from_value(json!({
             "id": FlagId::from_bytes([1; 8]),
-            "kind": "clone",
-            "subject": { "device": DeviceId::from_bytes([2; 16]) },
+            "rule_name": "clone",
+            "raises": "clone",
+            "about": { "type": "device", "id": DeviceId::from_bytes([2; 16]) },
             "raised": 12,
             "raised_at": Timestamp::from_millis(1_790_000_000_000),
             "evidence": [9, 12],
@@ -245,7 +218,13 @@ mod tests {
         });
         let (subject, found) =
             (FlagSubject::Source("eu.shop-7".parse().unwrap()), serde_json::from_value(found).unwrap());
-        FlagView { kind: FlagKind::Simulator, subject, found: Some(found), ..flag() }
+        FlagView {
+            rule_name: "card-farm".into(),
+            raises: Some(FlagKind::Simulator),
+            subject,
+            found: Some(found),
+            ..flag()
+        }
     }
 
     fn judged(index: LogIndex) -> FlagDecision {

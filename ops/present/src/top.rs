@@ -155,7 +155,6 @@ mod tests {
             heartbeats: 100,
             heartbeats_per_second: Some(11.6),
             silent: [("eu".to_owned(), 2)].into(),
-            flags: [(FlagKind::Clone, 1)].into(),
             flags_by_rule: [("clone".to_owned(), 1)].into(),
             undecided: 0,
             undecided_is_partial: false,
@@ -189,7 +188,7 @@ mod tests {
         said.iter()
             .chain(&["eu", "no answer"])
             .for_each(|words| assert!(found.contains(words), "{words}: {found}"));
-        let well = drawn(&Overview { flags: [].into(), flags_by_rule: [].into(), ..now() }, 120, 30);
+        let well = drawn(&Overview { flags_by_rule: [].into(), ..now() }, 120, 30);
         assert!(well.contains("no issues") && !found.contains("no issues"), "{well}");
         let trouble = nodes_api::health_issues::NO_ROOM.found().into();
         let ill = drawn(&Overview { troubles: vec![trouble], ..now() }, 80, 30);

@@ -393,10 +393,10 @@ fn about(replay: &Replay, entry: &HistoryEntry) -> Result<BTreeMap<DeviceId, Str
 fn describe_change(change: &Change, state: &Projector) -> Option<(DeviceId, String)> {
     let (device, _) = fact_of(change)?;
     let what = match change {
-        Change::FlagRaised { flag, kind, rule, .. } => {
+        Change::FlagRaised { flag, rule_name, .. } => {
             let shown =
                 state.flag(flag).map(|flag| format!(", {}", evidence(&flag.evidence))).unwrap_or_default();
-            format!("flag {} raised{shown}", rule.as_deref().unwrap_or(kind.as_str()))
+            format!("flag {rule_name} raised{shown}")
         }
         Change::License { from, to, .. } => format!("license {from:?} → {to:?}").to_lowercase(),
         Change::Notified { by, .. } => format!("notified by {by}"),

@@ -11,8 +11,6 @@ mod suggestions;
 mod tests;
 mod tips;
 
-pub use shared::advice_text::advice_text;
-
 use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
 use commands::{

@@ -43,6 +43,11 @@ fn is_judged_so(data: &Path, keyring: &Path, judged: &Path, as_then: fn(&Value) 
         if table == "licenses" && pinned.iter().all(|row| row["device"].is_string()) {
             said.retain(|row| row["device"].is_string());
         }
+        // Releases up to 0.4.0 named a flag in two other columns.
+        for row in said.iter_mut().filter(|_| table == "flags") {
+            row["kind"] = row["raises"].as_str().unwrap_or("code_reuse").into();
+            row["subject"] = subject_text(row).into();
+        }
         assert!(!pinned.is_empty() && pinned.len() == said.len(), "{table}: {} rows", said.len());
         for (pinned, said) in pinned.iter().zip(&said) {
             for (field, value) in pinned.as_object().unwrap() {
@@ -50,6 +55,11 @@ fn is_judged_so(data: &Path, keyring: &Path, judged: &Path, as_then: fn(&Value) 
             }
         }
     }
+}
+
+/// The subject in a row of the flags table, such as `lot lot_040g208`.
+pub(crate) fn subject_text(flag: &Value) -> String {
+    ["type", "id"].map(|field| flag["about"][field].as_str().unwrap()).join(" ")
 }
 
 /// Converts a field's value to the format of release `be4b88a`, in which two names in the event data each had two

@@ -21,14 +21,15 @@ fn segments_written_before_and_after_a_rotation_are_read_as_one_log() {
     let mut unit = story::running(&mut author, 1);
     let [data, folder, keyring, file] = &author.flags();
     let segment = ["--purpose", "segment"];
+    let segment_keys = || Vec::from_iter(numbers(file).into_iter().filter(|key| key.0 == "segment"));
     muster_json(&[&["keys", "stage", keyring, file][..], &segment].concat());
     assert_eq!(
-        numbers(file)[2..],
+        segment_keys(),
         [("segment".into(), 1, "seals".into()), ("segment".into(), 2, "staged".into())]
     );
     muster_json(&[&["keys", "promote", keyring, file][..], &segment].concat());
     assert_eq!(
-        numbers(file)[2..],
+        segment_keys(),
         [("segment".into(), 2, "seals".into()), ("segment".into(), 1, "opens".into())]
     );
     let mode = std::fs::metadata(file).unwrap().permissions().mode();

@@ -46,7 +46,7 @@ fn a_generated_log_reads_like_a_node_log_and_the_projector_applies_all_of_it() {
     let said = replay(&out, &[]);
     assert_eq!(said["applied"], made["last"]);
     assert_eq!(said["counts"]["legitimacy"], serde_json::json!({ "legitimate": 300 }), "nobody is suspected");
-    assert_eq!(said["counts"]["flags"], serde_json::json!({}));
+    assert_eq!(said["counts"]["flags_by_rule"], serde_json::json!({}));
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn every_cloned_device_in_a_generated_log_has_a_flag() {
     let dir = tempfile::tempdir().unwrap();
     let out = dir.path().join("fleet");
     make(&out, &["--devices", "40", "--heartbeats", "400", "--copied", "30"]);
-    assert_eq!(replay(&out, &[])["counts"]["flags"], serde_json::json!({ "clone": 30 }));
+    assert_eq!(replay(&out, &[])["counts"]["flags_by_rule"], serde_json::json!({ "clone": 30 }));
 }
 
 #[test]

@@ -63,7 +63,7 @@ fn the_past_state_of_a_device_differs_from_its_current_state() {
     let after = at(&fleet.ordered.to_string());
     assert_eq!(after["summary"]["legitimacy"], "restricted");
     assert_eq!(
-        (&after["flags"][0]["kind"], after["operations"][0]["settled"].is_null()),
+        (&after["flags"][0]["rule_name"], after["operations"][0]["settled"].is_null()),
         (&"clone".into(), true)
     );
     assert!(!at("now")["operations"][0]["settled"].is_null());

@@ -84,7 +84,7 @@ fn a_lower_threshold_raises_a_flag_earlier_and_operator_actions_on_later_flags_s
     let said = diff(&author, "default", path(&file));
     assert_eq!(said["flags_only"]["from"], serde_json::json!([]), "{said}");
     let only = said["flags_only"]["to"].as_array().unwrap();
-    assert_eq!((only.len(), &only[0]["kind"]), (1, &"replay".into()), "{said}");
+    assert_eq!((only.len(), &only[0]["rule_name"]), (1, &"replay".into()), "{said}");
     assert_eq!(said["devices"], serde_json::json!([]), "the clone's case is closed under both: {said}");
 }
 

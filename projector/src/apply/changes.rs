@@ -2,7 +2,7 @@
 
 use crate::state::license::{LicenseChange, license_id};
 use crate::state::subscription::ChangeDetail;
-use crate::vocabulary::subject::{FlagSubject, TypedId};
+use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{
     BreakerPeriod, DirectiveView, FleetPart, LicenseMove, LicenseOperation, LicenseState, RolloutStatus,
 };
@@ -14,7 +14,7 @@ use events::time::Timestamp;
 use events::vocabulary::license::Plan;
 use events::vocabulary::operation::Settlement;
 use events::vocabulary::policy::Decision;
-use events::vocabulary::shared::{DirectiveId, FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::shared::{DirectiveId, Legitimacy, OperationKind};
 use serde::{Deserialize, Serialize};
 
 /// One change of the state.
@@ -32,27 +32,18 @@ pub enum Change {
     },
     FlagRaised {
         flag: FlagId,
-        kind: FlagKind,
-        /// The rule that raised the flag; absent for protocol checks.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        rule: Option<String>,
+        #[serde(rename = "about")]
         subject: FlagSubject,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        about: Option<TypedId>,
-        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        rule_name: Option<String>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+        rule_name: String,
         evidence: Vec<LogIndex>,
     },
     FlagCleared {
         flag: FlagId,
-        kind: FlagKind,
+        #[serde(rename = "about")]
         subject: FlagSubject,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        about: Option<TypedId>,
-        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        rule_name: Option<String>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+        rule_name: String,
         by: String,
     },
     OperationOrdered {
@@ -156,14 +147,11 @@ pub enum Change {
     /// Automation restricted a subject, or requested approval to do so. Zero in `until` means no end time.
     CaseOpened {
         case: CaseNumber,
+        #[serde(rename = "about")]
         subject: FlagSubject,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        about: Option<TypedId>,
-        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        rule_name: Option<String>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+        rule_name: String,
         flag: FlagId,
-        kind: FlagKind,
         step: Option<OperationKind>,
         until: Timestamp,
         /// For a clone: the terminals that use the identity.
@@ -172,34 +160,28 @@ pub enum Change {
     },
     CaseDecided {
         case: CaseNumber,
+        #[serde(rename = "about")]
         subject: FlagSubject,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        about: Option<TypedId>,
-        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        rule_name: Option<String>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+        rule_name: String,
         decision: Decision,
         by: String,
         reason: String,
     },
     CaseEnded {
         case: CaseNumber,
+        #[serde(rename = "about")]
         subject: FlagSubject,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        about: Option<TypedId>,
-        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        rule_name: Option<String>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+        rule_name: String,
     },
     /// This step needs approval from this many different operators.
     ApprovalAsked {
         case: CaseNumber,
+        #[serde(rename = "about")]
         subject: FlagSubject,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        about: Option<TypedId>,
-        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        rule_name: Option<String>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+        rule_name: String,
         kind: OperationKind,
         needed: u8,
         /// For a clone: the terminals that use the identity.
@@ -208,41 +190,30 @@ pub enum Change {
     },
     /// A policy requested this operation, and a circuit breaker blocks it until an operator releases it.
     OperationHeld {
+        #[serde(rename = "about")]
         subject: FlagSubject,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        about: Option<TypedId>,
-        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        rule_name: Option<String>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+        rule_name: String,
         step: OperationKind,
         policy: String,
         flag: FlagId,
-        kind: FlagKind,
     },
     /// A simulated policy would have done this.
     OperationSimulated {
+        #[serde(rename = "about")]
         subject: FlagSubject,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        about: Option<TypedId>,
-        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        rule_name: Option<String>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+        rule_name: String,
         kind: OperationKind,
         policy: String,
     },
     /// A policy notifies operators of a flag that is not about a single device.
     FlagNotified {
         flag: FlagId,
-        kind: FlagKind,
-        /// The rule that raised the flag; absent for protocol checks.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        rule: Option<String>,
+        #[serde(rename = "about")]
         subject: FlagSubject,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        about: Option<TypedId>,
-        /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        rule_name: Option<String>,
+        /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+        rule_name: String,
         policy: String,
     },
     PoliciesAdopted {
@@ -250,8 +221,7 @@ pub enum Change {
         by: String,
         reason: String,
     },
-    /// A code was voided or restored. Released clients cannot parse this change, so it is sent only to webhooks that
-    /// request it by name.
+    /// A code was voided or restored.
     Code {
         /// The ID of the license that the code would create.
         code: LicenseId,

@@ -4,7 +4,7 @@ use super::level::Since;
 use super::observations::Observation;
 use crate::rules::signal::SignalKind;
 use crate::vocabulary::FlagClass;
-use crate::vocabulary::subject::{FlagSubject, TypedId};
+use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, FlagId, LogIndex, LotId};
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
@@ -117,14 +117,10 @@ impl Flag {
         self.found.as_ref().map_or(self.kind.as_str(), |found| &found.scenario)
     }
 
-    /// The value of `rule_name` in views and changes.
-    pub(crate) fn rule_name(&self) -> Option<String> {
-        Some(self.rule().to_owned())
-    }
-
-    /// The value of `about` in views and changes.
-    pub(crate) fn about(&self) -> Option<TypedId> {
-        Some((&self.subject).into())
+    /// The kind by which policies select it; `None` if its rule has no `raises`.
+    #[must_use]
+    pub fn raises(&self) -> Option<FlagKind> {
+        self.found.as_ref().is_none_or(|found| !found.has_own_flags).then_some(self.kind)
     }
 
     /// The name of its rule's circuit breaker. A scenario cannot share that of proven clones by taking their name.

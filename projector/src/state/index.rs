@@ -24,7 +24,7 @@ use events::ids::{
     StationId,
 };
 use events::vocabulary::operation::Cause;
-use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::shared::{Legitimacy, OperationKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -52,8 +52,6 @@ pub(crate) struct Index {
     pub flags: BTreeMap<FlagId, u32>,
     pub flags_of: BTreeMap<FlagSubject, Vec<u32>>,
     pub open_flags: BTreeMap<(FlagClass, FlagSubject), u32>,
-    /// The number of open flags of each kind.
-    pub open_flags_count: BTreeMap<FlagKind, u32>,
     pub open_flags_by_rule: BTreeMap<String, u32>,
     /// By log index and ordinal of the command.
     pub operations: BTreeMap<(LogIndex, u16), u32>,
@@ -194,14 +192,12 @@ impl Index {
 
     pub(crate) fn open_flag(&mut self, flag: &Flag, at: u32) {
         self.open_flags.insert((flag.class(), flag.subject.clone()), at);
-        Index::recount(&mut self.open_flags_count, None, Some(flag.kind));
         Index::recount(&mut self.open_flags_by_rule, None, Some(flag.rule().to_owned()));
     }
 
     pub(crate) fn close_flag(&mut self, flag: &Flag) {
         if self.open_flags.remove(&(flag.class(), flag.subject.clone())).is_some() {
             Index::recount(&mut self.open_flags_by_rule, Some(flag.rule().to_owned()), None);
-            Index::recount(&mut self.open_flags_count, Some(flag.kind), None);
         }
     }
 

@@ -3,7 +3,7 @@
 use super::device::service::Service;
 use super::scenario::ScenarioFinding;
 use crate::apply::changes::{LicenseMoveView, PlanChange};
-use crate::vocabulary::subject::{FlagSubject, TypedId};
+use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{CodeKind, DirectiveView, LicenseState, RolloutEnding, RolloutStatus};
 use events::ids::{
     CodeBatchId, DeviceId, Epoch, FlagId, LicenseId, LogIndex, LotId, RecordDigest, RolloutId, Slot,
@@ -67,13 +67,15 @@ pub struct DeviceSummary {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct FlagView {
     pub id: FlagId,
-    /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rule_name: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub about: Option<TypedId>,
-    pub kind: FlagKind,
+    /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+    pub rule_name: String,
+    #[serde(rename = "about")]
     pub subject: FlagSubject,
+    /// The kind by which policies select the flag: the `raises` of its rule, or the name of a protocol check. Null if the
+    /// rule has no `raises`.
+    // Nodes of 0.5.0 send `kind`.
+    #[serde(alias = "kind")]
+    pub raises: Option<FlagKind>,
     /// The log index at which it was raised.
     pub raised: LogIndex,
     pub raised_at: Timestamp,
@@ -91,17 +93,6 @@ pub struct FlagView {
     /// The match of the scenario that raised the flag; null if the protocol proved it.
     #[serde(default)]
     pub found: Option<Box<ScenarioFinding>>,
-}
-
-impl Counts {
-    /// The open flags by rule, or by kind if the node is older.
-    #[must_use]
-    pub fn named_flags(&self) -> BTreeMap<String, u32> {
-        match self.flags_by_rule.is_empty() {
-            true => self.flags.iter().map(|(kind, count)| (kind.to_string(), *count)).collect(),
-            false => self.flags_by_rule.clone(),
-        }
-    }
 }
 
 /// An operator's decision to clear or confirm a flag.
@@ -458,10 +449,8 @@ pub struct Counts {
     pub burned: u32,
     pub legitimacy: BTreeMap<Legitimacy, u32>,
     pub licenses: BTreeMap<LicenseState, u32>,
-    /// Open flags by kind.
-    pub flags: BTreeMap<FlagKind, u32>,
-    /// The same flags by rule. Protocol checks are listed under their kind.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    /// Open flags by rule.
+    #[serde(default)]
     pub flags_by_rule: BTreeMap<String, u32>,
     /// Commands that are not complete, by kind.
     pub unsettled: BTreeMap<OperationKind, u32>,

@@ -14,7 +14,7 @@ use crate::rules::scenario::{Scenario, ScenarioSet, Status};
 use crate::rules::signal::Field;
 use crate::state::flag::Flag;
 use crate::vocabulary::FlagClass;
-use crate::vocabulary::subject::{FlagSubject, TypedId};
+use crate::vocabulary::subject::FlagSubject;
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
@@ -67,26 +67,12 @@ struct Side {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Raised))]
 pub struct RaisedFlag {
-    pub kind: FlagKind,
-    /// The rule that raised the flag; absent for protocol checks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rule: Option<String>,
+    #[serde(rename = "about")]
     pub subject: FlagSubject,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub about: Option<TypedId>,
-    /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rule_name: Option<String>,
+    /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+    pub rule_name: String,
     pub index: LogIndex,
     pub at: Timestamp,
-}
-
-impl RaisedFlag {
-    /// The rule, or the kind for a protocol check.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        self.rule.as_deref().unwrap_or(self.kind.as_str())
-    }
 }
 
 /// What one scenario would have done.
@@ -145,25 +131,11 @@ pub struct BackTestReport {
     pub lost: Vec<RaisedFlag>,
     /// The number of flags that both sides raise.
     pub same_count: u32,
-    /// Subjects with flags, by kind.
-    #[serde(default)]
-    pub flags: BTreeMap<FlagKind, Comparison>,
     /// Subjects with flags, by rule. A protocol check is named by its kind.
     #[serde(default)]
     pub flags_by_rule: BTreeMap<String, Comparison>,
     #[serde(default)]
     pub reactions: Reactions,
-}
-
-impl BackTestReport {
-    /// This report for a command line of an earlier release, which rejects a `group_by` that it does not know.
-    #[must_use]
-    pub fn for_level(mut self, level: u16) -> BackTestReport {
-        for hits in &mut self.scenarios {
-            hits.group_by = hits.group_by.filter(|field| field.is_known_at(level));
-        }
-        self
-    }
 }
 
 impl BackTest {
@@ -291,8 +263,7 @@ impl BackTest {
             lost_count,
             lost: lost().take(LISTED_MAX).map(|(_, raised)| raised.clone()).collect(),
             same_count: count(self.was.flags.len()) - lost_count,
-            flags: self.compared_by(|flag| flag.kind),
-            flags_by_rule: self.compared_by(|flag| flag.name().to_owned()),
+            flags_by_rule: self.compared_by_rule(),
             reactions: Reactions::between(
                 &self.was.steps,
                 &self.would.steps,
@@ -301,11 +272,11 @@ impl BackTest {
         }
     }
 
-    fn compared_by<K: Ord>(&self, key: fn(&RaisedFlag) -> K) -> BTreeMap<K, Comparison> {
-        let mut subjects = BTreeMap::<K, [BTreeSet<&FlagSubject>; 2]>::new();
+    fn compared_by_rule(&self) -> BTreeMap<String, Comparison> {
+        let mut subjects = BTreeMap::<String, [BTreeSet<&FlagSubject>; 2]>::new();
         for (at, side) in [&self.was, &self.would].into_iter().enumerate() {
             for flag in side.flags.values() {
-                subjects.entry(key(flag)).or_default()[at].insert(&flag.subject);
+                subjects.entry(flag.rule_name.clone()).or_default()[at].insert(&flag.subject);
             }
         }
         subjects.into_iter().map(|(key, [was, would])| (key, Comparison::of(&was, &would))).collect()
@@ -348,11 +319,8 @@ impl Side {
     fn take(&mut self, index: LogIndex, at: Timestamp, noted: &Note) {
         if let Note::Flagged { class, rule, subject } = noted {
             let raised = || RaisedFlag {
-                kind: class.kind,
-                rule: rule.clone(),
                 subject: subject.clone(),
-                about: Some(subject.into()),
-                rule_name: Some(rule.as_deref().unwrap_or(class.kind.as_str()).to_owned()),
+                rule_name: rule.as_deref().unwrap_or(class.kind.as_str()).to_owned(),
                 index,
                 at,
             };

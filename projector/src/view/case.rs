@@ -1,6 +1,6 @@
 //! Read models for cases.
 
-use super::advice::{Advice, released};
+use super::advice::{self, Advice};
 use super::case_words::{OWNER_SPARED, after_decision, effect, reversal};
 use super::device::DeviceView;
 use super::scenario::{ObservationView, ScenarioFinding};
@@ -8,13 +8,13 @@ use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::case::{Ask, Case};
 use crate::state::handle::DeviceHandle;
-use crate::vocabulary::subject::{FlagSubject, TypedId};
+use crate::vocabulary::subject::FlagSubject;
 use events::case_number::CaseNumber;
 use events::ids::{DeviceId, FlagId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
-use events::vocabulary::shared::{Factor, FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::shared::{Factor, Legitimacy, OperationKind};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -25,12 +25,10 @@ pub struct CaseView {
     pub case: CaseNumber,
     pub standing: CaseStatus,
     /// The subject of the flag.
+    #[serde(rename = "about")]
     pub subject: FlagSubject,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub about: Option<TypedId>,
-    /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rule_name: Option<String>,
+    /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+    pub rule_name: String,
     /// The affected device, even if only its own connection is banned.
     #[serde(default)]
     pub device: Option<DeviceId>,
@@ -41,10 +39,6 @@ pub struct CaseView {
     #[serde(default)]
     pub reference: Option<String>,
     pub flag: FlagId,
-    pub kind: FlagKind,
-    /// The rule that raised the flag; absent for protocol checks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rule: Option<String>,
     /// The reason, in plain language.
     pub reason: String,
     /// Log indices of its evidence.
@@ -67,7 +61,7 @@ pub struct CaseView {
     pub ended_at: Timestamp,
     /// How to lift the restriction early; empty if the device's owner lost nothing.
     pub way_back: String,
-    /// `way_back` as data. Nodes up to 0.4.0 omit it.
+    /// `way_back` as data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schema(value_type = Vec<super::advice::schema::AdviceSchema>))]
     pub advice: Vec<Advice>,
@@ -115,7 +109,7 @@ pub struct AskView {
     /// Whom an approval stops, if several terminals use the identity. Otherwise it is empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub effect: String,
-    /// `effect` as data. Nodes up to 0.4.0 omit it.
+    /// `effect` as data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schema(value_type = Vec<super::advice::schema::AdviceSchema>))]
     pub advice: Vec<Advice>,
@@ -183,7 +177,7 @@ impl WorkingState {
         };
         let ask_view = |ask: &Ask| {
             let advice = Vec::from_iter(stops(ask));
-            AskView { effect: advice.iter().map(released::text).collect(), advice, ..ask.into() }
+            AskView { effect: advice::text(&advice), advice, ..ask.into() }
         };
         Some(CaseView {
             case: number,
@@ -193,10 +187,7 @@ impl WorkingState {
             label: view.as_ref().and_then(|view| view.label().map(ToOwned::to_owned)),
             reference: view.as_ref().and_then(|view| view.reference().map(ToOwned::to_owned)),
             flag: flag.id,
-            kind: flag.kind,
-            rule_name: flag.rule_name(),
-            about: flag.about(),
-            rule: flag.found.as_ref().map(|found| found.scenario.clone()),
+            rule_name: flag.rule().to_owned(),
             reason: flag.reason().to_owned(),
             evidence: flag.evidence.clone(),
             observations: flag
@@ -211,7 +202,7 @@ impl WorkingState {
             opened_at: case.opened_at,
             until: case.until,
             ended_at: case.ended_at,
-            way_back: advice.as_ref().map(released::way_back).unwrap_or_default(),
+            way_back: advice::text(advice.as_slice()),
             advice: Vec::from_iter(advice),
             asks: case.ask.as_ref().map(ask_view),
             decision: case.decided.as_ref().map(Into::into),
@@ -270,13 +261,5 @@ impl Projector {
         let view = state.handle_of_subject(subject).map(|handle| DeviceView::of(state, handle));
         let cases: BTreeSet<u32> = own.chain(view.iter().flat_map(DeviceView::cases_of_connection)).collect();
         cases.into_iter().filter_map(|at| state.case_view(at)).collect()
-    }
-}
-
-impl CaseView {
-    /// The name of its flag: the rule, or the kind for a protocol check.
-    #[must_use]
-    pub fn flag_name(&self) -> &str {
-        self.rule.as_deref().unwrap_or(self.kind.as_str())
     }
 }

@@ -1,4 +1,4 @@
-//! Renders a device's history as text. Released consoles parse some of these lines.
+//! Renders a device's history as text.
 
 use crate::state::device_history::{DeviceHistory, HistoryEvent, SpoolSummary, StoredHistoryLine};
 use crate::state::packed_list::PackedList;

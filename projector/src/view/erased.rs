@@ -10,7 +10,7 @@ use crate::apply::changes::{Change, LicenseMoveView};
 use crate::apply::projector::Projector;
 use crate::apply::retention::{ERASED, erase, erase_unlogged, is_network_fact};
 use crate::state::erasures::Owner;
-use crate::vocabulary::subject::{FlagSubject, TypedId};
+use crate::vocabulary::subject::FlagSubject;
 use events::batch::{access, split_stamp};
 use events::ids::{CustomerDigest, LogIndex};
 use events::vocabulary::{CustomerErased, Event, Tick};
@@ -90,12 +90,12 @@ impl Projector {
     #[must_use]
     pub fn shown_back_test(&self, mut report: BackTestReport) -> BackTestReport {
         report.gained.iter_mut().for_each(|flag| self.conceal_flag(flag));
-        report.lost.iter_mut().for_each(|it| self.conceal_subject(it.index, &mut it.subject, &mut it.about));
+        report.lost.iter_mut().for_each(|it| self.conceal_subject(it.index, &mut it.subject));
         // A tally does not say when it counted, so any erasure since the start of the test covers it.
         let start = self.state.additions.log_times.last_until(report.from).max(1);
         for tally in report.scenarios.iter_mut().map(|hits| &mut hits.counted) {
-            if let Some(subject) = &mut tally.most_of {
-                self.conceal_subject(start, subject, &mut tally.about);
+            if let Some(subject) = &mut tally.about {
+                self.conceal_subject(start, subject);
             }
         }
         report
@@ -122,24 +122,23 @@ impl Projector {
             }
             _ => {}
         }
-        if let Change::FlagRaised { subject, about, .. }
-        | Change::FlagCleared { subject, about, .. }
-        | Change::FlagNotified { subject, about, .. }
-        | Change::CaseOpened { subject, about, .. }
-        | Change::CaseDecided { subject, about, .. }
-        | Change::CaseEnded { subject, about, .. }
-        | Change::ApprovalAsked { subject, about, .. }
-        | Change::OperationHeld { subject, about, .. }
-        | Change::OperationSimulated { subject, about, .. } = change
+        if let Change::FlagRaised { subject, .. }
+        | Change::FlagCleared { subject, .. }
+        | Change::FlagNotified { subject, .. }
+        | Change::CaseOpened { subject, .. }
+        | Change::CaseDecided { subject, .. }
+        | Change::CaseEnded { subject, .. }
+        | Change::ApprovalAsked { subject, .. }
+        | Change::OperationHeld { subject, .. }
+        | Change::OperationSimulated { subject, .. } = change
         {
-            self.conceal_subject(index, subject, about);
+            self.conceal_subject(index, subject);
         }
     }
 
-    fn conceal_subject(&self, index: LogIndex, subject: &mut FlagSubject, about: &mut Option<TypedId>) {
+    fn conceal_subject(&self, index: LogIndex, subject: &mut FlagSubject) {
         if matches!(subject, FlagSubject::Customer(_)) && self.state.is_erased(subject, index) {
             *subject = FlagSubject::Customer(CustomerDigest::from_bytes([0; CustomerDigest::BYTES]));
-            *about = Some((&*subject).into());
         }
     }
 
@@ -148,7 +147,7 @@ impl Projector {
         let is_erased = self.state.is_erased(&flag.subject, flag.raised);
         let is_network =
             matches!(flag.subject, FlagSubject::Address(_) | FlagSubject::Country(_) | FlagSubject::Asn(_));
-        self.conceal_subject(flag.raised, &mut flag.subject, &mut flag.about);
+        self.conceal_subject(flag.raised, &mut flag.subject);
         let Some(found) = &mut flag.found else { return };
         for member in &mut found.members {
             let device = member.who.parse().ok().filter(|_| is_network).map(FlagSubject::Device);

@@ -1,7 +1,7 @@
 //! Read models for a policy's escalation steps (its `ladder`): a subject's position, the reason for it, and the next
 //! step.
 
-use super::advice::{Advice, released};
+use super::advice::{self, Advice};
 use super::breaker::{BreakerView, PartView};
 use crate::apply::decide::ban::BanGuard;
 use crate::apply::decide::breaker::OpenBreaker;
@@ -29,19 +29,17 @@ pub struct EscalationView {
     pub simulate: bool,
     /// The flag that triggered the escalation.
     pub flag: FlagId,
-    pub kind: FlagKind,
-    /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rule_name: Option<String>,
+    /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+    pub rule_name: String,
     pub steps: Vec<EscalationStepView>,
-    /// The present state and its reason.
+    /// `state`, followed by `advice` as text.
     pub now: String,
-    /// What comes next, and when.
+    /// The same as `outlook`.
     pub next: String,
-    /// `now` without its commands, which `advice` has as data. Nodes up to 0.4.0 omit these three fields.
+    /// The present state and its reason.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub state: String,
-    /// `next` without its commands.
+    /// What comes next, and when.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub outlook: String,
     /// What an operator can do.
@@ -177,11 +175,14 @@ impl WorkingState {
             policy: policy.name.clone(),
             simulate: policy.simulate,
             flag: flag.id,
-            kind: flag.kind,
-            rule_name: flag.rule_name(),
+            rule_name: flag.rule().to_owned(),
             steps: steps.collect(),
-            now: released::escalation_now(&state, &advice),
-            next: released::escalation_next(&outlook, &advice),
+            now: if advice.is_empty() {
+                state.clone()
+            } else {
+                format!("{state}; {}", advice::text(&advice))
+            },
+            next: outlook.clone(),
             state,
             outlook,
             advice,

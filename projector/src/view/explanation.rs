@@ -18,11 +18,11 @@ pub struct Explanation {
     pub sentence: String,
     /// `advice` as text; null if no action is needed.
     pub next_step: Option<String>,
-    /// Why the device is in its state. Nodes up to 0.4.0 omit it.
+    /// Why the device is in its state.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schema(value_type = Vec<super::advice::schema::ReasonSchema>))]
     pub reasons: Vec<Reason>,
-    /// What an operator can do, in this order. Nodes up to 0.4.0 omit it.
+    /// What an operator can do, in this order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schema(value_type = Vec<super::advice::schema::AdviceSchema>))]
     pub advice: Vec<Advice>,

@@ -24,9 +24,9 @@ macro_rules! view_of {
 }
 
 view_of!(flag: Flag => FlagView {
-    id, kind, subject, raised, raised_at, evidence, count;
-    rule_name: flag.rule_name(),
-    about: flag.about(),
+    id, subject, raised, raised_at, evidence, count;
+    rule_name: flag.rule().to_owned(),
+    raises: flag.raises(),
     last_seen: flag.last_seen(),
     cleared: flag.cleared.as_ref().map(Into::into),
     confirmed: flag.confirmed.as_deref().map(|review| Box::new(review.into())),

@@ -3,29 +3,24 @@
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::escalation::{Escalation, EscalationKey};
-use crate::vocabulary::subject::{FlagSubject, TypedId};
+use crate::vocabulary::subject::FlagSubject;
 use events::ids::FlagId;
 use events::time::Timestamp;
-use events::vocabulary::shared::{FlagKind, OperationKind};
+use events::vocabulary::shared::OperationKind;
 use serde::{Deserialize, Serialize};
 
 /// A step that a circuit breaker is holding back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct HeldStep {
+    #[serde(rename = "about")]
     pub subject: FlagSubject,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub about: Option<TypedId>,
-    /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rule_name: Option<String>,
+    /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+    pub rule_name: String,
     pub step: OperationKind,
     pub policy: String,
     /// The flag that triggered the step.
     pub flag: FlagId,
-    pub kind: FlagKind,
-    /// The scenario that raised the flag; null if the protocol proved it.
-    pub scenario: Option<String>,
     /// A description of the flag; empty from nodes of earlier versions.
     #[serde(default)]
     pub says: String,
@@ -33,14 +28,6 @@ pub struct HeldStep {
     pub found_at: Timestamp,
     /// The device, or a device on the source, has a license, so the step would affect a customer.
     pub licensed: bool,
-}
-
-impl HeldStep {
-    /// The name of its flag: the rule, or the kind for a protocol check.
-    #[must_use]
-    pub fn flag_name(&self) -> &str {
-        self.scenario.as_deref().unwrap_or(self.kind.as_str())
-    }
 }
 
 impl WorkingState {
@@ -52,10 +39,7 @@ impl WorkingState {
             step: self.escalation_step_of(key)?.kind,
             policy: key.1.clone(),
             flag: flag.id,
-            kind: flag.kind,
-            rule_name: flag.rule_name(),
-            about: Some((&key.0).into()),
-            scenario: flag.found.as_ref().map(|found| found.scenario.clone()),
+            rule_name: flag.rule().to_owned(),
             says: flag.says().unwrap_or_else(|| flag.reason().to_owned()),
             found_at: flag.raised_at,
             licensed: false,

@@ -1,7 +1,7 @@
 //! Read models for licenses, and lookups by reference or label.
 
 use super::api_types::{Cancellation, LicenseView};
-use crate::apply::changes::{Change, LicenseMoveView, PlanChange};
+use crate::apply::changes::{LicenseMoveView, PlanChange};
 use crate::apply::projector::Projector;
 use crate::state::license::{CodeStatus, LicenseChange, NO_DEVICE, UNASSIGNED};
 use crate::state::subscription::ChangeDetail;
@@ -181,13 +181,6 @@ impl Projector {
     /// The devices with exactly this label.
     pub fn devices_with_label<'a>(&'a self, label: &'a str) -> impl Iterator<Item = Slot> + 'a {
         self.state.index.labels.find(&self.state.labels, label, Slot(0))
-    }
-
-    /// The changes for event streams, which released clients must be able to read.
-    #[must_use]
-    pub fn for_streams(&self, index: LogIndex, changes: &[Change]) -> Vec<Change> {
-        let known = changes.iter().filter(|change| !matches!(change, Change::Code { .. }));
-        known.map(|change| self.shown_change(index, change)).collect()
     }
 }
 

@@ -55,7 +55,7 @@ pub use crate::state::audit::CHANGES_KEPT_PER_NAME;
 pub use crate::state::billing::CATALOG_PLANS_MAX;
 pub use crate::state::checkpoints::CheckpointView;
 pub use crate::state::ledger::LEDGER_ENTRIES_MAX;
-pub use crate::vocabulary::subject::{FlagSubject, TypedId};
+pub use crate::vocabulary::subject::FlagSubject;
 pub use crate::vocabulary::{
     BreakerPeriod, BulkChangeStatus, CodeKind, LicenseMove, LicenseOperation, LicenseState, LostPeriod,
     RolloutEnding, RolloutStatus, SessionStart,

@@ -12,7 +12,7 @@ use crate::rules::scenario::{ScenarioSet, Status};
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::state::flag::Flag;
 use crate::state::index::Index;
-use crate::vocabulary::subject::{FlagSubject, TypedId};
+use crate::vocabulary::subject::FlagSubject;
 use events::vocabulary::shared::OperationKind;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,10 +50,8 @@ pub struct NextStep {
     /// Those of them that have a license, or that a device with a license uses.
     pub licensed: u32,
     /// The first of those subjects.
+    #[serde(default, rename = "about")]
     pub subjects: Vec<FlagSubject>,
-    /// The first of those subjects. Nodes up to 0.4.0 omit it.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub about: Vec<TypedId>,
 }
 
 /// How a step begins.
@@ -171,7 +169,6 @@ impl TrialCopy {
                 how,
                 count: count(subjects.len()),
                 licensed: state.licensed_among(&subjects),
-                about: subjects.iter().take(NAMED_MAX).map(|subject| TypedId::from(*subject)).collect(),
                 subjects: subjects.into_iter().take(NAMED_MAX).cloned().collect(),
             })
             .collect();

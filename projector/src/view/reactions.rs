@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default)]
 pub(crate) struct Steps {
     taken: BTreeMap<(OperationKind, DeviceId), Hit>,
+    /// The kind of flag that triggered each step. Rules of one kind share their escalation.
+    causes: BTreeMap<(OperationKind, DeviceId), FlagKind>,
     asked: BTreeSet<(OperationKind, FlagSubject)>,
     reported: BTreeSet<(FlagKind, FlagSubject)>,
     banned: BTreeSet<SourceId>,
@@ -68,11 +70,8 @@ pub struct Comparison {
 pub struct Hit {
     pub device: DeviceId,
     pub step: OperationKind,
-    /// The kind of flag that triggered the step.
-    pub because: FlagKind,
-    /// The name of the rule that raised the flag, such as `long-grants` or `clone`. Nodes up to 0.4.0 omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rule_name: Option<String>,
+    /// The name of the rule that raised the flag, such as `long-grants` or `clone`.
+    pub rule_name: String,
     pub index: LogIndex,
     pub at: Timestamp,
     /// The device has a license, so its customer notices a restriction.
@@ -83,11 +82,13 @@ impl Steps {
     pub(crate) fn take(&mut self, index: LogIndex, at: Timestamp, noted: &Note) {
         match noted {
             Note::Ordered(ordered) => {
-                let Some(because) = ordered.because else { return };
+                let (Some(because), Some(rule_name)) = (ordered.because, ordered.rule_name.clone()) else {
+                    return;
+                };
                 let (device, step) = (ordered.device.device, ordered.kind);
                 let licensed = ordered.device.licensed && !ordered.spares_one;
-                let hit =
-                    Hit { device, step, because, rule_name: ordered.rule_name.clone(), index, at, licensed };
+                let hit = Hit { device, step, rule_name, index, at, licensed };
+                self.causes.entry((step, device)).or_insert(because);
                 self.taken.entry((step, device)).or_insert(hit);
             }
             Note::Asked { subject, kind } => {
@@ -123,7 +124,10 @@ impl Steps {
     fn unanswered(&self, was: &Steps) -> usize {
         let challenged = |hit: &Hit| {
             let challenge = self.taken.get(&(OperationKind::Challenge, hit.device));
-            challenge.is_some_and(|challenge| challenge.at <= hit.at && challenge.because == hit.because)
+            let cause = |step| self.causes.get(&(step, hit.device));
+            challenge.is_some_and(|challenge| {
+                challenge.at <= hit.at && cause(OperationKind::Challenge) == cause(hit.step)
+            })
         };
         self.devices(|hit| takes(hit.step) && challenged(hit) && !was.answered.contains(&hit.device)).len()
     }

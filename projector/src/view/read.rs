@@ -281,7 +281,6 @@ impl Projector {
             legitimacy: self.state.index.legitimacy.clone(),
             licenses: self.state.index.licenses.clone(),
             heartbeats: self.state.heartbeats,
-            flags: self.state.index.open_flags_count.clone(),
             flags_by_rule: self.state.index.open_flags_by_rule.clone(),
             unsettled: self.state.index.unsettled_count.clone(),
         }

@@ -17,15 +17,16 @@ use events::vocabulary::shared::{FlagKind, OperationKind};
 
 /// Implements the same texts for the stored flag, which nodes use, and for its view, which clients use.
 macro_rules! sentences {
-    ($flag:ty) => {
+    ($flag:ty, $raises:expr) => {
         impl $flag {
             /// The flag's kind, if its evidence supports the standard sentence for that kind. A scenario may raise any
             /// kind for any signal.
             #[must_use]
             pub fn shown_kind(&self) -> Option<FlagKind> {
+                let raises: fn(&Self) -> Option<FlagKind> = $raises;
                 let Some(signal) = self.found.as_ref().and_then(|found| SignalKind::named(&found.signal))
                 else {
-                    return Some(self.kind);
+                    return raises(self);
                 };
                 let shown = match signal {
                     SignalKind::Replayed => FlagKind::Replay,
@@ -40,7 +41,7 @@ macro_rules! sentences {
                     SignalKind::DowngradeRefused => FlagKind::Downgrade,
                     _ => return None,
                 };
-                (shown == self.kind).then_some(shown)
+                raises(self).filter(|kind| *kind == shown)
             }
 
             /// The reason in one sentence for the customer. It reveals neither evidence nor other parties.
@@ -85,8 +86,8 @@ macro_rules! sentences {
     };
 }
 
-sentences!(Flag);
-sentences!(FlagView);
+sentences!(Flag, Flag::raises);
+sentences!(FlagView, |flag| flag.raises);
 
 impl Projector {
     pub(crate) fn add_reasons(&self, device: &DeviceId, lines: &mut [DeviceHistoryLine]) {
@@ -102,7 +103,7 @@ impl Projector {
                         replace_kind(line, &format!("{} ", FlagKind::CodeReuse), "");
                         return None;
                     };
-                    line.rule_name = flag.rule_name();
+                    line.rule_name = Some(flag.rule().to_owned());
                     replace_kind(line, flag.kind.as_str(), flag.rule());
                     (line.index == flag.raised).then(|| format!(", {}", evidence(&flag.evidence)))
                 }

@@ -4,7 +4,7 @@ use super::api_types::FlagView;
 use crate::rules::signal::{SharingReason, SignalKind};
 use crate::state::detection::Detection;
 use crate::state::observations::Observation;
-use crate::vocabulary::subject::{FlagSubject, TypedId};
+use crate::vocabulary::subject::FlagSubject;
 use events::ids::{DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -132,9 +132,8 @@ pub struct AdoptionView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct AllowanceView {
+    #[serde(rename = "about")]
     pub subject: FlagSubject,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub about: Option<TypedId>,
     /// The log index of the event.
     #[serde(rename = "since_index")]
     pub since: LogIndex,
@@ -147,7 +146,7 @@ impl FlagView {
     /// The rule that raised it, or its kind for a protocol check.
     #[must_use]
     pub fn rule(&self) -> &str {
-        self.found.as_ref().map_or(self.kind.as_str(), |found| &found.scenario)
+        &self.rule_name
     }
 
     /// The latest signals that its rule counted.
@@ -178,7 +177,6 @@ impl Detection {
     pub(crate) fn allowances(&self) -> impl Iterator<Item = AllowanceView> + '_ {
         self.allowed.iter().map(|(subject, allowance)| AllowanceView {
             subject: subject.clone(),
-            about: Some(subject.into()),
             since: allowance.since,
             until: allowance.until,
             by: allowance.by.clone(),

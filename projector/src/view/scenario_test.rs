@@ -4,7 +4,7 @@ use super::api_types::FlagView;
 use crate::apply::detect::notes::Note;
 use crate::apply::projector::Projector;
 use crate::rules::scenario::cases::{Case, NOTHING};
-use crate::rules::scenario::{Scenario, ScenarioSet};
+use crate::rules::scenario::{DEFAULT_KIND, Scenario, ScenarioSet};
 use crate::rules::signal::{Field, GroupSizes, SIZED, Signal};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::DeviceId;
@@ -81,8 +81,7 @@ impl Case {
         let flags: Vec<FlagView> = fold.flags().map(FlagView::from).collect();
         let by = |flag: &FlagView| flag.found.as_ref().map_or("", |found| found.scenario.as_str()).to_owned();
         let came = |flag: &FlagView| {
-            let has_own_flags = set.get(flag.rule()).is_some_and(|rule| rule.has_own_flags);
-            let kind = if has_own_flags { "a flag" } else { flag.kind.as_str() };
+            let kind = flag.raises.map_or("a flag", |kind| kind.as_str());
             format!("{kind} on {} by {}", flag.subject, by(flag))
         };
         let came: Vec<_> = flags.iter().map(came).collect();
@@ -93,7 +92,7 @@ impl Case {
             is_expected(scenario.raises) && self.scenario.as_ref().is_none_or(|name| *name == scenario.name)
         };
         let wanted = |flag: &FlagView| {
-            is_expected(flag.kind)
+            is_expected(flag.raises.unwrap_or(DEFAULT_KIND))
                 && on.is_none_or(|on| on.is == flag.subject)
                 && self.scenario.as_ref().is_none_or(|scenario| *scenario == by(flag))
         };

@@ -1,5 +1,5 @@
-//! Types shared by rules, the state and API responses. They are stored, and released clients depend on them, so their
-//! fields and the order of their variants must not change.
+//! Types shared by rules, the state and API responses. They are stored, so their fields and the order of their
+//! variants must not change.
 
 pub(crate) mod subject;
 mod subject_json;

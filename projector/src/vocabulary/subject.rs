@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
 /// What a flag is about.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, strum::IntoStaticStr)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(strum::IntoStaticStr, strum::VariantNames)]
 #[serde(remote = "Self", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum FlagSubject {
@@ -35,30 +36,13 @@ pub enum FlagSubject {
     Asn(u32),
 }
 
-/// The subject of a flag or an exemption. Nodes up to 0.4.0 omit it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct TypedId {
-    /// `device`, `source`, `record`, `lot`, `station`, `region`, `address`, `reseller`, `batch`, `code`, `license`,
-    /// `customer`, `caller`, `plan`, `firmware`, `country` or `asn`. Later versions may add more.
-    pub r#type: String,
-    /// The subject's ID, or its name if it has no ID.
-    pub id: String,
-}
-
-impl From<&FlagSubject> for TypedId {
-    fn from(subject: &FlagSubject) -> Self {
-        TypedId { r#type: subject.what().to_owned(), id: subject.name() }
-    }
-}
-
 impl FlagSubject {
     /// Parses user input, ignoring case. The projector and rules accept only the exact spelling.
     pub fn typed(text: &str) -> Result<Self, String> {
         text.parse().or_else(|wrong| key(text).parse().map_err(|_| wrong))
     }
 
-    /// Whether members and clients before feature level 14 know its kind.
+    /// Whether members before feature level 14 know its kind.
     #[must_use]
     pub const fn is_released(&self) -> bool {
         use FlagSubject::*;

@@ -1,73 +1,65 @@
-//! Released clients reject a response with an unknown kind of subject. In JSON, the newer kinds therefore use the only
-//! released kind that holds free text: `{"reseller": "(caller) shop"}`. Responses also have the subject as a
-//! `TypedId`, in `about`.
+//! In JSON, a subject is `{"type": "caller", "id": "shop"}`. The stored state has the derived encoding.
 
 use super::subject::FlagSubject;
+use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use strum::VariantNames as _;
+
+/// The subject of a flag or an exemption.
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+struct TypedId {
+    /// `device`, `source`, `record`, `lot`, `station`, `region`, `address`, `reseller`, `batch`, `code`, `license`,
+    /// `customer`, `caller`, `plan`, `firmware`, `country` or `asn`. Later versions may add more.
+    r#type: String,
+    /// The subject's ID, or its name if it has no ID.
+    id: String,
+}
 
 impl Serialize for FlagSubject {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if self.is_released() || !serializer.is_human_readable() {
-            return FlagSubject::serialize(self, serializer);
+        match serializer.is_human_readable() {
+            true => TypedId { r#type: self.what().to_owned(), id: self.name() }.serialize(serializer),
+            false => FlagSubject::serialize(self, serializer),
         }
-        FlagSubject::serialize(
-            &FlagSubject::Reseller(format!("({}) {}", self.what(), self.name())),
-            serializer,
-        )
     }
 }
 
 impl<'de> Deserialize<'de> for FlagSubject {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let is_json = deserializer.is_human_readable();
-        Ok(match FlagSubject::deserialize(deserializer)? {
-            FlagSubject::Reseller(text) if is_json => newer(&text).unwrap_or(FlagSubject::Reseller(text)),
-            subject => subject,
-        })
+        if !deserializer.is_human_readable() {
+            return FlagSubject::deserialize(deserializer);
+        }
+        let TypedId { r#type, id } = TypedId::deserialize(deserializer)?;
+        match r#type.as_str() {
+            // Parsing would trim these names.
+            "reseller" => Ok(FlagSubject::Reseller(id)),
+            "caller" => Ok(FlagSubject::Caller(id)),
+            "plan" => Ok(FlagSubject::Plan(id)),
+            known if FlagSubject::VARIANTS.contains(&known) => {
+                format!("{known} {id}").parse().map_err(D::Error::custom)
+            }
+            unknown => Err(D::Error::unknown_variant(unknown, FlagSubject::VARIANTS)),
+        }
     }
-}
-
-fn newer(text: &str) -> Option<FlagSubject> {
-    let (kind, name) = text.strip_prefix('(')?.split_once(") ")?;
-    format!("{kind} {name}").parse().ok().filter(|subject: &FlagSubject| !subject.is_released())
 }
 
 #[cfg(feature = "schema")]
 mod schema {
-    use events::ids::{
-        AddressDigest, CodeBatchId, CodeDigest, DeviceId, LotId, RecordDigest, RegionName, SourceId,
-        StationId,
-    };
+    use super::{FlagSubject, TypedId};
+    use std::borrow::Cow;
     use utoipa::openapi::{RefOr, schema::Schema};
     use utoipa::{PartialSchema, ToSchema};
 
-    /// What a flag is about. `reseller` also carries other kinds of subjects, as `(KIND) NAME`, so read
-    /// `about` instead.
-    #[derive(ToSchema)]
-    #[schema(rename_all = "snake_case")]
-    #[expect(dead_code, reason = "only its schema is used")]
-    enum Released {
-        Device(DeviceId),
-        Source(SourceId),
-        Record(RecordDigest),
-        Lot(LotId),
-        Station(StationId),
-        Region(RegionName),
-        Address(AddressDigest),
-        Reseller(String),
-        Batch(CodeBatchId),
-        Code(CodeDigest),
-    }
-
-    impl PartialSchema for super::FlagSubject {
+    impl PartialSchema for FlagSubject {
         fn schema() -> RefOr<Schema> {
-            Released::schema()
+            TypedId::schema()
         }
     }
 
-    impl ToSchema for super::FlagSubject {
-        fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-            Released::schemas(schemas);
+    impl ToSchema for FlagSubject {
+        fn name() -> Cow<'static, str> {
+            TypedId::name()
         }
     }
 }

@@ -124,7 +124,7 @@ fn other_policies_are_evaluated_as_if_the_log_had_adopted_them() {
     assert_eq!(notified.reactions.steps[&OperationKind::Restrict], devices(3, 0, 0, 3), "{notified:#?}");
     assert_eq!(notified.reactions.steps[&OperationKind::Notify], devices(0, 3, 3, 0));
     assert_eq!(notified.reactions.paying, devices(3, 0, 0, 3), "all of them have a license");
-    assert_eq!(notified.reactions.more[0].because, FlagKind::Clone);
+    assert_eq!(notified.reactions.more[0].rule_name, "clone");
     assert_eq!((notified.gained_count, notified.lost_count, notified.same_count), (0, 0, 3));
 
     world.wait(2 * HOUR);
@@ -335,7 +335,7 @@ fn a_scenario_without_matches_reports_how_close_it_came_to_its_threshold() {
     let report = tried(&world, TrialRules { scenarios, ..TrialRules::default() });
     let quiet = &report.scenarios[0];
     assert_eq!((quiet.raised, quiet.capacity, quiet.counted.signals, quiet.counted.most), (0, 5, 5, 3));
-    assert_eq!(quiet.counted.most_of, Some(FlagSubject::Source(source("garage-9"))));
+    assert_eq!(quiet.counted.about, Some(FlagSubject::Source(source("garage-9"))));
 }
 
 #[test]

@@ -35,7 +35,8 @@ fn the_owner_of_a_cloned_terminal_is_told_to_type_the_code_and_nothing_more_afte
     let case = the_case(&world, &honest);
     assert!(case.way_back.starts_with("ask the customer to enter the activation code"), "{case:?}");
     assert!(
-        case.way_back.contains("`muster case decide --reverse` restores service to the copies too"),
+        case.way_back
+            .contains(&format!("{} --reverse --reason …` restores service to the copies too", case.case)),
         "{case:?}"
     );
 

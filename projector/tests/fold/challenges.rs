@@ -212,7 +212,7 @@ fn a_customer_types_the_code_although_nobody_asked_for_proof_before_the_restrict
     assert_eq!(standing(&world, &copy), Legitimacy::Restricted);
     let told = world.fold.device(honest.slot).unwrap().explain();
     assert!(told.sentence.ends_with("another terminal with its identity is restricted"), "{told:?}");
-    let advice = format!("if the customer's terminal plays, do nothing. Otherwise, {next}");
+    let advice = format!("do the following only if the customer's terminal does not play; {next}");
     assert_eq!(told.next_step, Some(advice), "who calls for the copy gets the same question");
 }
 

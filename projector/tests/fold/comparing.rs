@@ -7,7 +7,7 @@ use events::ids::AddressDigest;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{ComponentKind, FlagKind};
 use events::vocabulary::{ConnectionSeen, DeviceActivated, LevelRaised, ScenariosAdopted};
-use projector::scenario::{BackTest, ScenarioSet, TrialRules, cases, limits, shipped};
+use projector::scenario::{BackTest, ScenarioSet, TrialRules, cases, limits};
 use projector::view::FlagSubject;
 use projector::{Decline, Outcome, Projector};
 
@@ -303,18 +303,4 @@ fn an_invalid_comparison_is_rejected_with_its_line() {
         refusal(&NEVER_AGAIN.replace("10h", "1h").replace("where = { plan = \"basic\" }", ""))
             .contains("every legitimate")
     );
-}
-
-#[test]
-fn a_reader_of_level_10_keeps_or_removes_each_rule_by_its_name() {
-    let all =
-        shipped().with(&ScenarioSet::read(include_str!("../../../docs/examples/rules/rules.toml")).unwrap());
-    // A larger set has too many placeholders for such a reader.
-    let all = all
-        .without(&Vec::from_iter(all.iter().filter(|it| it.has_own_flags).skip(5).map(|it| it.name.clone())));
-    assert_eq!(ScenarioSet::read(&all.text()), Ok(all.clone()));
-    let older = ScenarioSet::read(&all.for_level_10().text()).unwrap();
-    assert!(!older.needs_level_11() && older.len() == all.len());
-    let removed = ["free-months-in-a-row".to_owned()];
-    assert_eq!(older.without(&removed).completed_from(&all), all.without(&removed));
 }

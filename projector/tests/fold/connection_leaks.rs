@@ -7,7 +7,7 @@ use events::limits::LEAK_ENTRIES_MAX;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use events::vocabulary::signal::LeakCount;
 use events::vocabulary::{ConnectionsLeaked, LevelRaised, ScenariosAdopted};
-use projector::scenario::{ScenarioSet, shipped};
+use projector::scenario::shipped;
 use projector::view::FlagSubject;
 use projector::{Decline, Outcome};
 
@@ -44,12 +44,4 @@ fn the_report_and_its_rule_need_level_14() {
     assert_eq!(world.commit(&events), vec![Outcome::Declined(Decline::Malformed); 2]);
     world.accept(LevelRaised { level: 14 });
     assert_eq!(world.commit(&events), vec![Outcome::Accepted; 2]);
-}
-
-#[test]
-fn a_command_line_of_level_13_gets_a_placeholder_and_keeps_the_rule() {
-    let text = shipped().for_level(13).text();
-    assert!(!text.contains("connection_leaked") && text.contains("service_rate_limited"));
-    let mut sent = ScenarioSet::read(&text).unwrap();
-    assert_eq!((sent.restore_newer(&shipped(), 13), sent), (vec![], shipped()));
 }

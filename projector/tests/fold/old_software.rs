@@ -82,7 +82,7 @@ fn with_an_old_agent_operators_are_asked_at_once_and_only_the_copy_is_restricted
         }
         let told = scene.world.fold.device(scene.honest.slot).unwrap().explain();
         assert!(told.sentence.contains("does not support challenges"), "{told:?}");
-        assert!(told.next_step.unwrap().contains(&format!("muster operation approve {}", case.case)));
+        assert!(told.next_step.unwrap().contains(&format!("muster approval approve {}", case.case)));
 
         assert_eq!(scene.pass(23 * HOUR), (Suspect, Suspect), "{old:?}");
         assert_eq!(scene.pass(HOUR), (Legitimate, Restricted), "{old:?}");

@@ -328,20 +328,3 @@ fn an_erased_device_is_no_member_of_a_present_or_later_flag_on_a_network() {
     assert_eq!(rules_of_flags(&world), ["now", "later"]);
     assert!(!members(&world).contains(&terminal.id));
 }
-
-#[test]
-fn a_released_command_line_can_edit_a_set_of_any_size_without_losing_newer_rules() {
-    for count in [3, 70] {
-        let newer =
-            String::from_iter((0..count).map(|n| rule(&format!("r{n}"), "license_changed", "caller", 5, "")));
-        let set =
-            ScenarioSet::read(&(newer + &rule("by-plan", "fork", "plan", 5, "raises = 'flood'"))).unwrap();
-        let mut shown = ScenarioSet::read_adopted(&set.for_level(13).text()).unwrap();
-        assert!(
-            shown.len() < limits::RELEASED_SCENARIOS_MAX
-                && shown.iter().all(|it| it.group_by == Field::Source && !it.has_own_flags)
-        );
-        shown.restore_newer(&set, 13);
-        assert_eq!(shown, set);
-    }
-}

@@ -71,21 +71,6 @@ fn a_title_needs_level_15_and_keeps_the_counts_of_its_rule() {
 }
 
 #[test]
-fn a_released_client_gets_the_rule_without_its_title_and_can_edit_it_without_losing_the_title() {
-    let in_force = ScenarioSet::read(&format!("{UNTITLED}{TITLES}")).unwrap();
-    let shown = in_force.for_level(14).text();
-    assert_eq!(shown, ScenarioSet::read(UNTITLED).unwrap().text());
-    let mut edited = ScenarioSet::read(&shown.replace("capacity = 3", "capacity = 9")).unwrap();
-    assert_eq!(edited.edited_placeholder(&in_force, 14), None);
-    edited.restore_newer(&in_force, 14);
-    assert_eq!(edited.text(), in_force.text().replace("capacity = 3", "capacity = 9"));
-
-    let mut removed = ScenarioSet::read(UNTITLED).unwrap();
-    removed.restore_newer(&in_force, 15);
-    assert_eq!(removed.get("echo-chamber").unwrap().title, None);
-}
-
-#[test]
 fn a_title_is_one_short_line_without_placeholders() {
     for title in
         ["''", "' '", "7", "\"a\\nb\"", "\"a\\u202Eb\"", "'{count} echoes'", &format!("'{}'", "x".repeat(61))]

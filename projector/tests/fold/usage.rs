@@ -397,25 +397,6 @@ fn usage_detection_is_inactive_before_level_12() {
 }
 
 #[test]
-fn an_older_command_line_keeps_the_rules_that_it_cannot_parse() {
-    let in_force = shipped();
-    let shown = ScenarioSet::read(&in_force.for_level(11).text()).unwrap();
-    assert!(in_force.needs_level_12() && !shown.needs_level_12() && !shown.text().contains("service_"));
-    policy::PolicyTargets { scenarios: policy::PolicyTargets::scenarios_of(&shown), lots: None }
-        .check(policy::SHIPPED)
-        .unwrap();
-
-    let removed = ["service-flood".to_owned()];
-    let mut edited = shown.without(&removed);
-    assert_eq!((edited.restore_newer(&in_force, 11), edited), (vec![], in_force.without(&removed)));
-
-    let newer: Vec<_> =
-        in_force.iter().filter(|one| shown.get(&one.name) != Some(one)).map(|one| one.name.clone()).collect();
-    let mut own_files = in_force.without(&newer);
-    assert_eq!((own_files.restore_newer(&in_force, 11), own_files), (newer, in_force));
-}
-
-#[test]
 fn a_rotation_after_a_restore_brings_back_no_key_that_was_in_use() {
     // Two histories with the same beginning, as before and after a restore.
     let numbers_after = |millis, rotations: &[bool]| {

@@ -7,8 +7,8 @@ use projector::CaseView;
 pub fn example_case(changes: serde_json::Value) -> CaseView {
     let device = DeviceId::from_bytes([1; 16]);
     let mut case = serde_json::json!({
-        "case": "100-072", "standing": "in_force", "subject": { "device": device }, "device": device,
-        "label": "SN 0070-11", "reference": "order 4711", "flag": FlagId::from_bytes([2; 8]), "kind": "clone",
+        "case": "100-072", "standing": "in_force", "about": { "type": "device", "id": device }, "device": device,
+        "label": "SN 0070-11", "reference": "order 4711", "flag": FlagId::from_bytes([2; 8]), "rule_name": "clone",
         "reason": "Another terminal uses the identity of this one.", "evidence": [812, 815], "step": "restrict",
         "effect": "the device takes software updates and does nothing else", "policy": "clone", "opened": 816,
         "opened_at": 1_790_000_000_000_u64, "until": 1_790_086_400_000_u64, "ended_at": 0,
@@ -26,7 +26,7 @@ pub fn flag_with_observation<FlagDetail: serde::de::DeserializeOwned>(descriptio
     let at = 1_790_000_000_000_u64;
     serde_json::from_value(serde_json::json!({
         "flag": {
-            "id": FlagId::from_bytes([2; 8]), "kind": "code_reuse", "subject": { "reseller": "shop" },
+            "id": FlagId::from_bytes([2; 8]), "rule_name": "gifts", "about": { "type": "reseller", "id": "shop" },
             "raised": 9, "raised_at": at, "evidence": [9], "count": 1, "cleared": null,
             "found": {
                 "scenario": "gifts", "version": 1, "reports_only": false, "says": "", "members": [], "honest": [],

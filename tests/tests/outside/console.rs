@@ -97,7 +97,7 @@ async fn restricted(stage: &Stage, clone: DeviceId) {
     loop {
         let found: DeviceDetail = stage.cluster.api.get(&format!("/v1/devices/{clone}")).await.unwrap();
         if found.summary.legitimacy == Legitimacy::Restricted {
-            assert!(found.flags.iter().any(|flag| flag.kind == FlagKind::Clone), "{found:?}");
+            assert!(found.flags.iter().any(|flag| flag.raises == Some(FlagKind::Clone)), "{found:?}");
             return;
         }
         assert!(Instant::now() < deadline, "nobody restricts the clone: {found:?}");
@@ -226,7 +226,7 @@ async fn a_step_held_by_the_circuit_breaker_is_listed_with_the_cases_and_release
     let device = held(&staged.stage).await;
     // A report includes it regardless of the age of its flag.
     let since = ops_present::moment::Moment::END;
-    let report = ops_present::views::report::read(&staged.stage.cluster.api, since, false).await.unwrap();
+    let report = ops_present::views::report::read(&staged.stage.cluster.api, since).await.unwrap();
     assert!(report.found.iter().any(|found| found.held > 0), "{:?}", report.found);
     let address = console_of(&staged.stage).await;
     let origin = address.split("/enter").next().unwrap();

@@ -18,7 +18,7 @@ async fn a_flood_of_cases_shows_what_they_have_in_common_and_is_decided_in_bulk(
     let origin = address.split("/enter").next().unwrap();
     let mut browser = Browser::open();
     browser.go(&address);
-    for (filter, has_items) in [("rule=clone", true), ("kind=clone", true), ("rule=trial-chain", false)] {
+    for (filter, has_items) in [("rule=clone", true), ("rule=trial-chain", false)] {
         browser.go(&format!("{origin}/cases?{filter}"));
         assert_eq!(browser.ask("document.querySelector('.cases tbody tr') !== null"), has_items, "{filter}");
     }

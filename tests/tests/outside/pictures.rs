@@ -4,7 +4,6 @@
 use crate::browser::Browser;
 use crate::console::{console_with, picture};
 use crate::page_checks::{DESKTOP, inspect};
-use events::vocabulary::shared::FlagKind;
 use nodes_api::{CaseQuery, CodesDone, Done, FlagQuery, endpoints};
 use nodes_client::Api;
 use nodes_client::context::Context;
@@ -137,7 +136,7 @@ async fn every_page_after_the_demo() {
     let context = Context::load(Some(&run.join("context.json"))).unwrap();
     let api = Api::of(&context).unwrap();
 
-    let clones = FlagQuery { kind: Some(FlagKind::Clone), ..Default::default() };
+    let clones = FlagQuery { rule: Some("clone".to_owned()), ..Default::default() };
     let clone = api.get(endpoints::FLAGS.with(&clones)).await.unwrap().flags[0].subject.device().unwrap();
     let licenses = pages::all(&api, endpoints::LIST_LICENSE_DETAILS).await.unwrap();
     let license = licenses.iter().find(|license| license.customer.is_some()).unwrap().license;

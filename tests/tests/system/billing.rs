@@ -8,25 +8,16 @@ mod version_1;
 
 use crate::support::{CommandOutput, muster};
 use events::ids::GATE;
-use hmac::{Hmac, KeyInit as _, Mac as _};
 use nodes_api::endpoint::Address;
 use ops_demo::agents::{AgentHome, AgentPlan, RunningAgent};
-use ops_demo::children::{Child, spawn};
 use ops_demo::cluster::sales::import;
 use ops_demo::factory::burn_lot;
-use ops_present::times::{DAY_MILLIS, now};
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::Command;
 use tests::TemporaryStage;
 use tests::wait::{until, until_true};
-
-const SECRET: &str = "the billing system's secret";
-const DAY_SECONDS: u64 = DAY_MILLIS / 1_000;
 
 /// A cluster with two plans, and the running terminal `BOX-1`, which has no license.
 pub(crate) struct Business {
@@ -86,42 +77,6 @@ impl Business {
         };
         until(&fields.to_string(), matches).await;
     }
-
-    async fn start_webhook_handler(&self) -> (Child, SocketAddr) {
-        let (dir, context) = (self.staged.dir.path(), &self.staged.stage.cluster.context);
-        let address = ops_demo::ports::free(1).unwrap()[0];
-        std::fs::write(dir.join("webhook.secret"), SECRET).unwrap();
-        let mut command = Command::new("python3");
-        command
-            .arg(tests::root().join("tests/released/566fb46a/billing_webhook.py"))
-            .arg(address.port().to_string())
-            .env("no_proxy", "*")
-            .env("MUSTER_URLS", context.apis.join(","))
-            .env("MUSTER_CA_FILE", &context.ca)
-            .env("MUSTER_TOKEN_FILE", dir.join("cluster/shop.token"))
-            .env("WEBHOOK_SECRET_FILE", dir.join("webhook.secret"));
-        let mut handler = spawn("the webhook handler", command, &dir.join("handler.log")).unwrap();
-        while TcpStream::connect(address).is_err() {
-            handler.still_running().unwrap();
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
-        (handler, address)
-    }
-}
-
-/// Returns the HTTP status.
-fn deliver(address: SocketAddr, secret: &str, event: &Value) -> u16 {
-    let body = event.to_string();
-    let mac = Hmac::<Sha256>::new_from_slice(secret.as_bytes()).unwrap().chain_update(&body);
-    let signature = data_encoding::HEXLOWER.encode(&mac.finalize().into_bytes());
-    let mut stream = TcpStream::connect(address).unwrap();
-    write!(
-        stream,
-        "POST / HTTP/1.0\r\nSignature: {signature}\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    )
-    .unwrap();
-    BufReader::new(stream).lines().next().unwrap().unwrap().split(' ').nth(1).unwrap().parse().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,66 +122,4 @@ async fn a_spreadsheet_is_imported_once_and_its_terminal_plays_without_a_code() 
     let license = business.licenses_of("Müller; K-1").await[0]["license"].take();
     let undone = business.json(&format!("license undo {} --reason mistake", license.as_str().unwrap()));
     assert_eq!(undone["license"]["payments"], json!([]));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_released_handler_survives_a_year_of_disordered_events() {
-    let business = Business::start(&tests::programs().agent).await;
-    let (handler, address) = business.start_webhook_handler().await;
-    let today = now().as_millis() / 1_000;
-    // Month 12 started ten days ago, so its grace period is over.
-    let start_of = |month: u64| today + month * 30 * DAY_SECONDS - 370 * DAY_SECONDS;
-    let end_after = |month: u64| (start_of(month + 1) + 2 * DAY_SECONDS) * 1_000;
-    let event = |kind: &str, month: u64| {
-        json!({
-            "type": kind, "subscription": if month < 13 { "sub_1" } else { "sub_2" }, "customer": "cus_1", "device": "BOX-1",
-            "plan": if month == 12 { "sports" } else { "basic" }, "invoice": format!("in_{month}"),
-            "period_start": start_of(month), "period_end": start_of(month + 1),
-        })
-    };
-    let mut events: Vec<_> =
-        (0..12).flat_map(|month| [event("invoice.issued", month), event("invoice.paid", month)]).collect();
-    events.push(event("invoice.refunded", 4));
-    // Delivers new events together with all earlier ones, in random order.
-    let mut add = |new: &[(&str, u64)]| {
-        events.extend(new.iter().map(|(kind, month)| event(kind, *month)));
-        events.sort_by_cached_key(|event| Sha256::digest(format!("{new:?}{event}")).to_vec());
-        for event in &events {
-            assert_eq!(deliver(address, SECRET, event), 204, "{event}\n{}", handler.log());
-        }
-    };
-
-    add(&[("invoice.issued", 12)]);
-    assert_eq!(deliver(address, "a guess", &event("invoice.paid", 12)), 401);
-    assert_eq!(business.licenses_of("cus_1").await[0]["term"]["status"], "on_hold");
-    business.terminal_says(json!({ "play": false, "action": "renew", "ask_code": false })).await;
-    add(&[("invoice.paid", 12), ("invoice.issued", 13)]);
-    business.terminal_says(json!({ "play": true, "plan": "sports", "license_ends": end_after(13) })).await;
-    assert_eq!(business.licenses_of("cus_1").await[0]["next_plan"]["name"], "basic");
-    add(&[("invoice.voided", 13)]);
-    business.terminal_says(json!({ "play": true, "license_ends": end_after(12) })).await;
-    assert_eq!(business.licenses_of("cus_1").await[0]["next_plan"], Value::Null);
-    add(&[("invoice.refunded", 12)]);
-    business.terminal_says(json!({ "play": false, "reason": "expired" })).await;
-
-    let license = business.licenses_of("cus_1").await[0]["license"].take();
-    business.json(&format!("license cancellation {} --on 2d --reason leaves", license.as_str().unwrap()));
-    for (month, is_cancelled) in [(11, true), (14, false)] {
-        assert_eq!(deliver(address, SECRET, &event("invoice.paid", month)), 204);
-        assert_eq!(business.licenses_of("cus_1").await[0]["cancellation"].is_object(), is_cancelled);
-    }
-
-    let statement = format!("license statement {}", license.as_str().unwrap());
-    business.json("customer erase cus_1 --yes");
-    let erased = business.run(&statement).stdout;
-    for month in [11, 14] {
-        assert_eq!(deliver(address, SECRET, &event("invoice.paid", month)), 204, "{}", handler.log());
-    }
-    assert_eq!((business.run(&statement).stdout, business.licenses_of("cus_1").await), (erased, json!([])));
-    assert_eq!(business.run("find sub_").code, 5);
-    let mut upgrade = event("invoice.paid", 15);
-    business.json("plan set gold --entitlement tv --reason new");
-    upgrade["plan"] = "gold".into();
-    assert_eq!(deliver(address, SECRET, &upgrade), 204, "{}", handler.log());
-    assert!(business.run(&statement).stdout.contains("gold"));
 }

@@ -78,7 +78,7 @@ async fn many_cases_have_true_totals_pages_and_a_page_each() {
     let common = parts(&page, "id=\"common\"", "</section>").next().unwrap();
     assert!(common.contains("/device?source=") && !common.contains("firmware"), "{common}");
     let flagged: DevicePage =
-        cluster.api.get("/v1/devices?flag=clone&with_total=true&limit=1").await.unwrap();
+        cluster.api.get("/v1/devices?rule=clone&with_total=true&limit=1").await.unwrap();
     assert_eq!(flagged.total, Some(130));
 
     let open = async || cluster.api.get::<CasePage>("/v1/cases?open=true").await.unwrap().cases;

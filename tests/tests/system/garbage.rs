@@ -119,7 +119,7 @@ async fn invalid_messages_on_every_subject_do_no_harm_and_do_not_grow_the_log() 
     // After two summary windows, the log has every entry that the attack causes.
     tokio::time::sleep(Duration::from_millis(2 * events::limits::REJECTION_WINDOW_MILLIS)).await;
     let statuses = stage.cluster.settle().await.unwrap();
-    assert!(statuses.iter().all(|status| status.counts.flags.keys().all(|kind| kind.as_str() != "clone")));
+    assert!(statuses.iter().all(|status| !status.counts.flags_by_rule.contains_key("clone")));
     let windows = started.elapsed().as_millis() as u64 / events::limits::REJECTION_WINDOW_MILLIS + 1;
     let (summaries, bytes) = summaries_in_log(stage);
     assert!(summaries > 0, "the attack was counted");

@@ -42,12 +42,29 @@ async fn a_long_interval_is_reported_and_a_lease_that_cannot_be_renewed_is_refus
         let set = run(&format!("plan set p{lease} --entitlement tv --lease {lease} --reason test"));
         (set.code, run("plan list").stdout.contains(&format!("p{lease}")))
     };
-    assert_eq!(["3h", "4h"].map(set_plan), [(2, false), (0, true)]);
+    assert_eq!(["3h", "4h"].map(set_plan), [(4, false), (0, true)]);
     assert_eq!(run("cluster set-heartbeat 1s --reason test").code, 0);
-    assert_eq!(["239s", "240s"].map(set_plan), [(2, false), (0, true)]);
+    assert_eq!(["239s", "240s"].map(set_plan), [(4, false), (0, true)]);
 
     assert_eq!(run("cluster set-heartbeat 5min --reason test").code, 4, "the plan p240s has no license yet");
     let plan = json!({ "name": "brief", "entitlements": [], "lease_seconds": 1, "reason": "test" });
     assert!(staged.stage.cluster.api.post::<_, Value>("/v2/plans", &plan).await.is_err());
     assert!(!run("plan list").stdout.contains("brief"));
+
+    let issue = async |lease: u32| {
+        let plan = json!({ "name": "card", "entitlements": [], "term_seconds": 0, "lease_seconds": lease });
+        let request = json!({ "count": 1, "reseller": "kiosk", "plan": plan });
+        staged
+            .stage
+            .cluster
+            .api
+            .post::<_, Value>("/v1/codes", &request)
+            .await
+            .map_err(|error| format!("{error:#}"))
+    };
+    assert!(issue(239).await.unwrap_err().contains("the renewal rate limit allows"));
+    assert!(!run("code list").stdout.contains("kiosk"));
+    assert_eq!(run("cluster set-heartbeat 30s --reason test").code, 0);
+    assert!(issue(59).await.unwrap_err().contains("two heartbeat intervals"));
+    issue(60).await.unwrap();
 }

@@ -1,7 +1,10 @@
-//! Tests that every interface names a flag by its rule and its real subject, beside the released fields.
+//! Tests that every interface names a flag by its rule and its real subject.
 
 use crate::support::muster;
+use events::ids::{AddressDigest, CodeDigest, CustomerDigest};
+use events::vocabulary::shared::FlagKind;
 use nodes_api::{FlagQuery, PastEventQuery, endpoints};
+use projector::view::{FlagSubject, FlagView};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -40,11 +43,10 @@ async fn rules_without_a_kind_appear_under_their_own_names() {
 
     let flags = run("flag list --rule gifts-given");
     let flag = &flags[0];
-    let caller = flag["about"]["id"].as_str().unwrap();
     assert_eq!(flags.as_array().unwrap().len(), 1, "{flags}");
     assert_eq!([&flag["rule_name"], &flag["about"]["type"]], ["gifts-given", "caller"]);
-    assert_eq!(flag["kind"], "code_reuse");
-    assert_eq!(flag["subject"], json!({ "reseller": format!("(caller) {caller}") }));
+    assert_eq!(flag.get("raises"), Some(&Value::Null));
+    assert_eq!([flag.get("kind"), flag.get("subject")], [None, None]);
     let query = FlagQuery { rule: Some("Gifts-Taken".to_owned()), ..Default::default() };
     assert_eq!(api.get(endpoints::FLAGS.with(&query)).await.unwrap().flags.len(), 1);
     assert_eq!(output("flag list --rule clone").stderr, "", "a protocol check is a known rule");
@@ -56,6 +58,7 @@ async fn rules_without_a_kind_appear_under_their_own_names() {
     let about_device = json!({ "type": "device", "id": device });
     assert_eq!([&case["rule_name"], &case["about"]], [&json!("gifts-taken"), &about_device]);
     assert_eq!(run(&format!("case show {number}"))["ladders"][0]["rule_name"], "gifts-taken");
+    assert_eq!(run("case list --kind code_reuse"), json!([]), "the rule has no `raises`");
     let explain = format!("device explain {}", device.as_str().unwrap());
     for line in ["flag list", "case list", "flag report", "rule list", &explain] {
         let text = output(line).stdout;
@@ -67,8 +70,7 @@ async fn rules_without_a_kind_appear_under_their_own_names() {
         serde_json::from_str(&output("flag export --ocsf --rule gifts-given").stdout).unwrap();
     assert_eq!(finding["unmapped"], json!({ "rule_name": "gifts-given", "about": flag["about"] }));
     let report = run("flag report");
-    let summaries = |field: &str| report[field].as_array().unwrap().len();
-    assert_eq!(["found", "found_by_rule"].map(summaries), [1, 2], "{report}");
+    assert_eq!(report["found_by_rule"].as_array().unwrap().len(), 2, "{report}");
     let text = metrics().await;
     for series in ["{rule=\"gifts-given\"} 1\n", "{rule=\"gifts-taken\"} 1\n", "{rule=\"clone\"} 0\n"] {
         assert!(text.contains(&format!("muster_flags_open_by_rule{series}")), "{series}: {text}");
@@ -80,9 +82,10 @@ async fn rules_without_a_kind_appear_under_their_own_names() {
     let page = serde_json::to_value(api.get(endpoints::PAST_EVENTS.with(&query)).await.unwrap()).unwrap();
     let changes = page["events"].as_array().unwrap().iter().filter_map(|event| event["changes"].as_array());
     let mut seen = BTreeSet::new();
-    for change in changes.flatten().filter(|change| change["subject"].is_object()) {
+    for change in changes.flatten().filter(|change| change["about"].is_object()) {
         let about = if change["rule_name"] == "gifts-given" { &flag["about"] } else { &about_device };
         assert!(change["rule_name"].is_string() && change["about"] == *about, "{change}");
+        assert!(change.get("subject").is_none() && change["kind"] != "code_reuse", "{change}");
         seen.insert(change["change"].as_str().unwrap());
     }
     let expected = ["flag_raised", "flag_notified", "case_opened", "case_decided", "flag_cleared"];
@@ -98,19 +101,42 @@ async fn rules_without_a_kind_appear_under_their_own_names() {
 }
 
 #[test]
-fn the_openapi_document_deprecates_every_subject_and_flag_kind_that_has_a_replacement() {
-    let document = nodes::api::openapi::openapi();
-    let mut kept = Vec::new();
-    for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
-        for (field, property) in schema["properties"].as_object().into_iter().flatten() {
-            let is_released =
-                ["/FlagSubject\"", "/FlagKind\""].iter().any(|to| property.to_string().contains(to));
-            if is_released && property["deprecated"] != true {
-                kept.push(format!("{name}.{field}"));
-            }
-        }
+fn every_type_of_subject_survives_json() {
+    let named = [
+        "device dev_7ba5v10yxf8bhyv0jfqhks9xx4",
+        "source eu.shop-7",
+        "record rec_0c00002e9s74wkje9s74wkje9r",
+        "lot lot_g40r40g",
+        "station sta_a400000",
+        "region eu",
+        "batch cba_nsd7ktq5hyykw",
+        "license lic_996bdxwhskdvgyx6qavqzvhb1c",
+        "caller shop",
+        "plan Gold HD",
+        "firmware 7",
+        "country FR",
+        "asn 64500",
+    ];
+    let others = [
+        FlagSubject::Reseller(" (caller) shop".to_owned()),
+        FlagSubject::Address(AddressDigest::from_bytes([1; AddressDigest::BYTES])),
+        FlagSubject::Code(CodeDigest::from_bytes([1; CodeDigest::BYTES])),
+        FlagSubject::Customer(CustomerDigest::from_bytes([0; CustomerDigest::BYTES])),
+    ];
+    for subject in named.map(|text| text.parse().unwrap()).into_iter().chain(others) {
+        let sent = json!({ "type": subject.what(), "id": subject.name() });
+        assert_eq!(json!(subject), sent);
+        assert_eq!(serde_json::from_value::<FlagSubject>(sent).unwrap(), subject);
     }
-    kept.sort();
-    // These are the kinds that rule and policy files state.
-    assert_eq!(kept, ["Hits.raises", "Policy.flags", "ScenarioStanding.raises"]);
+}
+
+#[test]
+fn a_flag_from_a_node_of_0_5_0_has_its_rule_subject_and_kind() {
+    let flag: FlagView = serde_json::from_value(json!({
+        "id": "fla_jp8e730s4krmw", "rule_name": "card-farm", "about": { "type": "country", "id": "FR" }, "kind": "simulator",
+        "subject": { "reseller": "(country) FR" }, "raised": 9, "raised_at": 1, "evidence": [9], "count": 1, "cleared": null,
+    }))
+    .unwrap();
+    assert_eq!((flag.rule(), flag.raises), ("card-farm", Some(FlagKind::Simulator)));
+    assert_eq!(flag.subject.to_string(), "country FR");
 }

@@ -112,7 +112,7 @@ async fn codes_that_are_registered_late_grant_the_sold_terms_and_licenses_can_be
     assert_eq!(kinds, ["suspend-license", "suspend-license"], "{orders}");
     desk.done(&["device", "notify", taken, "--reason", "look at it"]);
     assert_eq!(desk.done(&["operation", "list", "--kind", "notify"]).as_array().unwrap().len(), 1);
-    let none = desk.done(&["flag", "list", "--all", "--kind", "clone", "--device", taken]);
+    let none = desk.done(&["flag", "list", "--all", "--rule", "clone", "--device", taken]);
     assert_eq!(none.as_array().unwrap().len(), 0, "{none}");
 }
 

@@ -113,7 +113,7 @@ fn names(person: &Person<'_>, device: &str, license: &Value) {
     let reseller = text(&license["reseller"]).to_uppercase();
     assert!(person.gets(&format!("license list --state Active --reseller {reseller}"))[0].is_object());
     let _ = person.gets("scenario allow Reseller~bu\u{308}ro~su\u{308}d --for 1h --reason test");
-    assert_eq!(person.gets("scenario list")["allowed"][0]["subject"]["reseller"], "Büro Süd");
+    assert_eq!(person.gets("scenario list")["allowed"][0]["about"]["id"], "Büro Süd");
     let _ = person.gets(&format!("update group Lab --add {device}"));
     assert_eq!(person.gets("update group LAB")["groups"][0]["group"], "lab");
 }

@@ -37,8 +37,8 @@ async fn one_command_undoes_automated_actions_on_many_devices_and_a_list_is_appl
     let again = run(&[&reverse[..], &of_clones[..]].concat());
     assert_eq!((again.code, again.stdout.as_str()), (0, "no matching case is awaiting a decision\n"));
 
-    let open = count(&["flag", "list", "--kind", "clone"]);
-    let clear = ["flag", "clear", "--kind", "clone", "--reason", "a wrong rule"];
+    let open = count(&["flag", "list", "--rule", "clone"]);
+    let clear = ["flag", "clear", "--rule", "clone", "--reason", "a wrong rule"];
     let cleared = run(&clear);
     assert_eq!((cleared.code, cleared.stdout), (0, format!("{open} flags cleared\n")), "{}", cleared.stderr);
     assert_eq!(run(&clear).stdout, "there is no such open flag\n");
@@ -111,11 +111,11 @@ async fn the_report_includes_older_flags_that_await_approval_or_were_acted_on() 
         async || cluster.api.get::<Value>("/v1/status").await.unwrap()["applied"].as_u64().unwrap() + 1;
     let clones = |since: u64| {
         let report = run(&format!("flag report --since {since}"));
-        report["found"]
+        report["found_by_rule"]
             .as_array()
             .unwrap()
             .iter()
-            .find(|found| found["kind"] == "clone")
+            .find(|found| found["rule_name"] == "clone")
             .cloned()
             .unwrap_or_default()
     };
@@ -157,7 +157,7 @@ async fn one_command_settles_the_flags_cases_and_held_steps_of_a_rule() {
         muster(dir.path(), &words)
     };
     let count = |line| serde_json::from_str::<Vec<Value>>(&run(line).stdout).unwrap().len();
-    let counts = || ["flag list --kind clone", "case list", "operation held"].map(count);
+    let counts = || ["flag list --rule clone", "case list", "operation held"].map(count);
     let policy = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ restrict = \"1h\" }]\n";
     std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
     assert_eq!(run("policy adopt policy.toml --blind --beyond-breaker --reason test").code, 0);
@@ -165,7 +165,7 @@ async fn one_command_settles_the_flags_cases_and_held_steps_of_a_rule() {
     for write in [
         "case decide --all --reverse",
         "case decide --rule clone --uphold",
-        "flag clear --kind clone",
+        "flag clear --rule clone",
         "approval approve --all-held",
     ] {
         assert_eq!(run(&format!("{write} --dry-run --reason test")).code, 0, "{write}");

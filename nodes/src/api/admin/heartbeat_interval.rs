@@ -29,20 +29,16 @@ pub(in crate::api) async fn set(
     commit(&state, key, event.into()).await.map_err(|refused| name_longest_interval(&state, refused))
 }
 
-/// Refuses a plan whose license tokens would expire before a second heartbeat can renew them.
+/// Refuses a plan whose license tokens would expire before a terminal can renew them.
 pub(in crate::api) fn check_lease(
     plan: &str,
     lease_seconds: u32,
     heartbeat_millis: u32,
 ) -> Result<(), Refused> {
-    if u64::from(lease_seconds) * 1_000 >= 2 * u64::from(heartbeat_millis) {
-        return Ok(());
-    }
-    let (lease, longest) = (in_words(lease_seconds.into()), in_words((lease_seconds / 2).into()));
-    let advice = format!(
-        "the plan {plan} would have a lease of {lease}, so it needs a longer one, or an interval of at most {longest}"
-    );
-    Err(Refused::declined(Decline::LeaseTooShort).with_advice(Decline::LeaseTooShort, &advice))
+    nodes_api::check_lease(lease_seconds, heartbeat_millis).map_err(|why| {
+        let advice = format!("in the plan {plan}, {why}, or another heartbeat interval");
+        Refused::declined(Decline::LeaseTooShort).with_advice(Decline::LeaseTooShort, &advice)
+    })
 }
 
 fn name_longest_interval(state: &ApiState, refused: Refused) -> Refused {

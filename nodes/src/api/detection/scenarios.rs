@@ -4,7 +4,7 @@ use super::rule_statistics::standings;
 use super::subjects;
 use crate::api::ApiState;
 use crate::api::devices::device_history::refuse_large_fold;
-use crate::api::enforcement::{older_policies, policies};
+use crate::api::enforcement::policies;
 use crate::api::http::extract::{UnchangedSince, Write};
 use crate::api::http::limits::LargeBodyPermit;
 use crate::api::http::refusal::{ApiResult, Refused};
@@ -14,8 +14,6 @@ use crate::api::writes::{levels, write_guard};
 use crate::history::{HistoryError, HistoryReader, apply};
 use axum::Json;
 use axum::extract::Extension;
-use axum::http::HeaderMap;
-use axum::http::header::USER_AGENT;
 use events::ids::{LogIndex, SourceId};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
@@ -30,30 +28,21 @@ use projector::policy::{Policy, PolicyTargets};
 use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules, TrialStart};
 use projector::view::FlagSubject;
 
-pub(in crate::api) async fn in_force(state: ApiState, heads: HeaderMap) -> Json<ScenariosInForce> {
+pub(in crate::api) async fn in_force(state: ApiState) -> Json<ScenariosInForce> {
     let mut available = state.deps.network_databases.available_facts();
     Json(state.read(|projector| {
         // Other nodes may answer the auth callout.
         available.login_addresses = state.deps.config.nats.gate || projector.knows_addresses();
         available.infers_fixed_lines = projector.has_level(projector::features::INFERRED_FIXED_LINES);
-        let mut standings = standings(projector, &available);
-        if let (Some(adopted), Some(set)) = (&mut standings.adopted, projector.scenarios()) {
-            match client_level(&heads) {
-                10 => adopted.text = set.for_level_10().text(),
-                level if set.is_newer_than(level) => adopted.text = set.for_level(level).text(),
-                _ => {}
-            }
-        }
-        standings
+        standings(projector, &available)
     }))
 }
 
 pub(in crate::api) async fn check(
     state: ApiState,
-    heads: HeaderMap,
     Write { body, .. }: Write<ScenarioText>,
 ) -> ApiResult<ScenarioReport> {
-    let (set, _) = read(&state, &heads, &body.text)?;
+    let set = read(&state, &body.text)?;
     let (answered_by, unknown_names, policies, copy) = state.read(|projector| {
         let answered_by =
             set.iter().map(|scenario| (scenario.name.clone(), projector.policies_for(scenario)));
@@ -76,12 +65,11 @@ pub(in crate::api) async fn check(
 }
 
 pub(in crate::api) async fn adopt(
-    heads: HeaderMap,
     state: ApiState,
     since: UnchangedSince,
     Write { body: adopt, caller, key, .. }: Write<AdoptScenarios>,
 ) -> ApiResult<Done> {
-    let (set, kept) = read(&state, &heads, &adopt.text)?;
+    let set = read(&state, &adopt.text)?;
     if set.is_newer_than(13) {
         levels::require(&state, 14, "a rule without `raises`, or with a newer signal or field")?;
     }
@@ -98,29 +86,23 @@ pub(in crate::api) async fn adopt(
     if set.needs_level_11() {
         levels::require(&state, 11, "a rule with `tell_customer`, `known`, `share` or another newer field")?;
     }
-    if set.len() == kept.len() {
+    if set.is_empty() {
         let why = "the set contains no rule, so nothing would be detected";
         return Err(Refused::new(RefusalCode::Malformed, why, "include the rules that should be active"));
     }
     let (by, reason) = author_and_reason(&caller, Some(adopt.by), adopt.reason)?;
     write_guard::note_hit_by_rules(&state, state.read(Projector::trial_copy).with_scenarios(&set).devices);
     let event = ScenariosAdopted { text: set.text(), by, reason }.into();
-    let Json(done) = commit_unless_changed(&state, key, (WriteSubject::Scenarios, since), event).await?;
-    let warning = (!kept.is_empty()).then(|| {
-        format!("these rules remain active; use `muster rule remove` to remove them: {}", kept.join(", "))
-    });
-    Ok(Json(Done { warning, ..done }))
+    commit_unless_changed(&state, key, (WriteSubject::Scenarios, since), event).await
 }
 
 pub(in crate::api) async fn back_test(
     state: ApiState,
     Extension(place): Extension<LargeBodyPermit>,
-    heads: HeaderMap,
     Write { body: tried, .. }: Write<TryScenarios>,
 ) -> ApiResult<BackTestReport> {
-    let scenarios =
-        tried.text.as_deref().map(|text| read(&state, &heads, text)).transpose()?.map(|(set, _)| set);
-    let policies = tried.policies.as_deref().map(older_policies::restored);
+    let scenarios = tried.text.as_deref().map(|text| read(&state, text)).transpose()?;
+    let policies = tried.policies.as_deref().map(projector::with_released_names);
     if let Some(text) = &policies {
         let mut there = state.read(Projector::selectable);
         if let Some(set) = &scenarios {
@@ -141,7 +123,7 @@ pub(in crate::api) async fn back_test(
     let test = with_history(&state.deps.history, place, move |log| {
         judge(log, key, &instead, tried.since, through).map_err(not_tested)
     });
-    let report = test.await?.for_level(client_level(&heads));
+    let report = test.await?;
     Ok(Json(state.read(|projector| projector.shown_back_test(report))))
 }
 
@@ -256,39 +238,9 @@ fn remaining_measures(projector: &Projector, subject: &FlagSubject) -> Option<St
     (!notes.is_empty()).then(|| notes.join(". "))
 }
 
-/// Parses a scenario set. Scenarios that are already active may stay unchanged. Also returns the names of those that
-/// were kept because an older client cannot have sent them.
-fn read(state: &ApiState, heads: &HeaderMap, text: &str) -> Result<(ScenarioSet, Vec<String>), Refused> {
+/// Parses a scenario set. Scenarios that are already active may stay unchanged.
+fn read(state: &ApiState, text: &str) -> Result<ScenarioSet, Refused> {
     let in_force = state.read(|projector| projector.scenarios().cloned()).unwrap_or_default();
-    let malformed = |error| Refused::malformed(format!("`text`: {error}"));
-    let text = &projector::with_released_names(text);
-    let level = client_level(heads);
-    let shown = in_force.for_level(level);
-    let mut set = match level {
-        10 => ScenarioSet::read_beside(text, &shown.for_level_10()).map(|set| set.completed_from(&shown)),
-        _ => ScenarioSet::read_beside(text, &shown),
-    }
-    .map_err(malformed)?;
-    if let Some(name) = set.edited_placeholder(&in_force, level) {
-        return Err(Refused::malformed(format!("only a newer muster can change the rule {name}")));
-    }
-    let kept = set.restore_newer(&in_force, level);
-    if !kept.is_empty() {
-        // Together they may exceed the limits of a set.
-        ScenarioSet::read_adopted(&set.text()).map_err(malformed)?;
-    }
-    Ok((set, kept))
-}
-
-/// The feature level whose scenarios the client can parse. Released CLIs parse the text of the active scenarios:
-/// `8917827` sends no `User-Agent`, and `07bd963f` sends version 0.1.0.
-fn client_level(heads: &HeaderMap) -> u16 {
-    match heads.get(USER_AGENT) {
-        None => 10,
-        Some(agent) if agent == "muster/0.1.0" => 11,
-        Some(agent) if agent == "muster/0.2.0" => 12,
-        Some(agent) if agent == "muster/0.3.0" => 13,
-        Some(agent) if agent == "muster/0.4.0" => 14,
-        Some(_) => projector::SNAPSHOT_VERSION,
-    }
+    ScenarioSet::read_beside(&projector::with_released_names(text), &in_force)
+        .map_err(|error| Refused::malformed(format!("`text`: {error}")))
 }

@@ -8,8 +8,6 @@ use crate::api::http::extract::{Id, QueryParams};
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::http::unknown_names::{self, of_empty_page};
 use axum::Json;
-use axum::http::HeaderMap;
-use axum::http::header::USER_AGENT;
 use events::ids::{DeviceId, LotId, Slot};
 use events::time::Timestamp;
 use events::vocabulary::shared::Legitimacy;
@@ -35,7 +33,7 @@ pub(in crate::api) async fn devices(
     state: ApiState,
     QueryParams(query): QueryParams<DeviceQuery>,
 ) -> ApiResult<DevicePage> {
-    let DeviceQuery { legitimacy, lot, source, flag, license, silent, region, .. } = &query;
+    let DeviceQuery { legitimacy, lot, source, license, silent, region, .. } = &query;
     let DeviceQuery {
         label,
         reference,
@@ -47,8 +45,8 @@ pub(in crate::api) async fn devices(
         descending,
         ..
     } = &query;
-    let name =
-        format!("devices {legitimacy:?} {lot:?} {source:?} {flag:?} {license:?} {silent:?} {region:?}");
+    // With `None`, a cursor stays valid between nodes of 0.5.0 and newer ones.
+    let name = format!("devices {legitimacy:?} {lot:?} {source:?} None {license:?} {silent:?} {region:?}");
     let later = (label, reference, firmware, firmware_below, may_play, changed_since, order, descending);
     let name =
         name + &if_given(later) + &query.activation_lost.map(|it| format!(" {it}")).unwrap_or_default();
@@ -171,9 +169,6 @@ fn wanted(projector: &Projector, query: &DeviceQuery, device: &DeviceView<'_>) -
             .source
             .as_ref()
             .is_none_or(|wanted| device.source().is_some_and(|source| source.is_meant_by(wanted)))
-        && query
-            .flag
-            .is_none_or(|wanted| device.flags().any(|flag| flag.kind == wanted && flag.cleared.is_none()))
         && query.rule.as_ref().is_none_or(|wanted| {
             device.flags().any(|flag| flag.cleared.is_none() && same(flag.rule(), wanted))
         })
@@ -234,13 +229,11 @@ pub(in crate::api) async fn story(state: ApiState, Id(id): Id<DeviceId>) -> ApiR
 
 pub(in crate::api) async fn flags(
     state: ApiState,
-    heads: HeaderMap,
     QueryParams(query): QueryParams<FlagQuery>,
 ) -> ApiResult<FlagPage> {
-    let FlagQuery { open, kind, device, source, scenario, since_index, since, rule, .. } = &query;
-    let open = open_as_meant(*open, &heads);
-    let name =
-        format!("flags {open:?} {kind:?} {device:?} {source:?} {scenario:?} {since_index:?} {since:?}");
+    let FlagQuery { open, device, source, since_index, since, rule, .. } = &query;
+    // With `None`, a cursor stays valid between nodes of 0.5.0 and newer ones.
+    let name = format!("flags {open:?} None {device:?} {source:?} None {since_index:?} {since:?}");
     let ask = PageRequest::new(&state, name + &if_given(rule), query.after.as_ref(), query.limit)?;
     let is_on = |subject: &FlagSubject| match (subject, device, source) {
         (_, None, None) => true,
@@ -248,14 +241,12 @@ pub(in crate::api) async fn flags(
         (FlagSubject::Source(on), None, Some(source)) => on.is_meant_by(source),
         _ => false,
     };
-    let rules = || rule.iter().chain(scenario);
     let is_wanted = |flag: &Flag| {
         let (index, at) = flag.last_changed();
         open.is_none_or(|open| open == flag.cleared.is_none())
             && since_index.is_none_or(|since| index >= since)
             && since.is_none_or(|since| at >= since)
-            && kind.is_none_or(|wanted| flag.kind == wanted)
-            && rules().all(|wanted| same(flag.rule(), wanted))
+            && rule.as_ref().is_none_or(|wanted| same(flag.rule(), wanted))
             && is_on(&flag.subject)
     };
     let page = state.read(|projector| {
@@ -274,26 +265,18 @@ pub(in crate::api) async fn flags(
         [
             unknown_names::device(projector, *device),
             source.as_ref().and_then(|source| projector.unknown_source(source)),
-            rules().find_map(|rule| projector.unknown_rule(rule)),
-            unknown_names::expired(projector).filter(|_| open != Some(true)),
+            rule.as_ref().and_then(|rule| projector.unknown_rule(rule)),
+            unknown_names::expired(projector).filter(|_| *open != Some(true)),
         ]
     });
     Ok(Json(FlagPage { warning, ..page }))
 }
 
-/// The CLI of release `be4b88a` sends `open=false` to mean "all", and no `User-Agent`. The CLI of `8917827` sends no
-/// `User-Agent` either, but never sends `open=false`.
-fn open_as_meant(open: Option<bool>, heads: &HeaderMap) -> Option<bool> {
-    open.filter(|open| *open || heads.contains_key(USER_AGENT))
-}
-
 pub(in crate::api) async fn operations(
     state: ApiState,
-    heads: HeaderMap,
     QueryParams(query): QueryParams<OperationQuery>,
 ) -> ApiResult<OperationPage> {
     let OperationQuery { open, kind, device, .. } = &query;
-    let open = open_as_meant(*open, &heads);
     let name = format!("operations {open:?} {kind:?} {device:?}");
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |operation: &Command| {
@@ -315,7 +298,7 @@ pub(in crate::api) async fn operations(
     let warning = of_empty_page(&state, (&operations, &query.after), |projector| {
         [
             unknown_names::device(projector, *device),
-            unknown_names::expired(projector).filter(|_| open != Some(true)),
+            unknown_names::expired(projector).filter(|_| *open != Some(true)),
         ]
     });
     Ok(Json(OperationPage { operations: operations.iter().map(Into::into).collect(), next, warning }))
@@ -332,7 +315,7 @@ pub(in crate::api) async fn licenses(
     let ask = PageRequest::ordered(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |license: &LicenseView| {
         wanted.is_none_or(|wanted| license.state == wanted)
-            && (!license.unassigned || query.include_unassigned.unwrap_or(reference.is_some()))
+            && (!license.unassigned || query.include_unassigned != Some(false))
             && reseller.as_ref().is_none_or(|wanted| same(&license.reseller, wanted))
             && batch.is_none_or(|wanted| license.batch == wanted)
             && reference

@@ -34,8 +34,8 @@ pub(in crate::api) async fn list(
     let is_wanted = |projector: &Projector, case: &CaseView| {
         open.is_none_or(|open| open == (case.standing != CaseStatus::Ended))
             && asks.is_none_or(|asks| asks == (case.standing == CaseStatus::Asks))
-            && kind.is_none_or(|kind| case.kind == kind)
-            && rule.as_ref().is_none_or(|rule| same(case.flag_name(), rule))
+            && kind.is_none_or(|kind| raises(projector, case) == Some(kind))
+            && rule.as_ref().is_none_or(|rule| same(&case.rule_name, rule))
             && !projector.is_in_flag_groups(&case.flag, query.except_groups.as_deref())
     };
     let (cases, next) = state.read(|projector| match device {
@@ -60,13 +60,18 @@ pub(in crate::api) async fn list(
     Ok(Json(CasePage { cases, next, warning }))
 }
 
+fn raises(projector: &Projector, case: &CaseView) -> Option<FlagKind> {
+    projector.flag(&case.flag)?.raises()
+}
+
 pub(in crate::api) async fn show(state: ApiState, Id(number): Id<CaseNumber>) -> ApiResult<CaseDetail> {
     let found = state.read(|projector| {
         let case = projector.case(number)?;
         let slot = case.device.and_then(|device| projector.slot_of(&device));
         let device = slot.and_then(|slot| projector.device(slot));
         let legitimacy = device.as_ref().map(|device| device.legitimacy());
-        let is_disputed = case.kind == FlagKind::Clone && case.standing != projector::CaseStatus::Ended;
+        let is_disputed = raises(projector, &case) == Some(FlagKind::Clone)
+            && case.standing != projector::CaseStatus::Ended;
         let terminals = device.filter(|_| is_disputed).map(|it| it.explain().holders).unwrap_or_default();
         let ladders = projector.ladders_of(&case.subject);
         Some(CaseDetail { case, legitimacy, ladders, terminals })

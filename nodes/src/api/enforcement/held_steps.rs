@@ -21,15 +21,13 @@ pub(in crate::api) async fn list(
     state: ApiState,
     QueryParams(query): QueryParams<HeldQuery>,
 ) -> ApiResult<HeldPage> {
-    let HeldQuery { policy, kind, scenario, rule, .. } = &query;
-    // Without a rule, the cursors of older nodes stay valid.
-    let name = format!("held {policy:?} {kind:?} {scenario:?}{}", rule.as_deref().unwrap_or_default());
-    let rules = || rule.iter().chain(scenario);
+    let HeldQuery { policy, rule, .. } = &query;
+    // With `None`, a cursor stays valid between nodes of 0.5.0 and newer ones.
+    let name = format!("held {policy:?} None None{}", rule.as_deref().unwrap_or_default());
     let ask = PageRequest::new(&state, name, query.after.as_ref(), query.limit)?;
     let is_wanted = |held: &HeldStep| {
         policy.as_ref().is_none_or(|policy| same(&held.policy, policy))
-            && kind.is_none_or(|kind| held.kind == kind)
-            && rules().all(|wanted| same(held.flag_name(), wanted))
+            && rule.as_ref().is_none_or(|wanted| same(&held.rule_name, wanted))
     };
     let held = state.read(|projector| {
         let mut held = projector.held_steps();
@@ -45,7 +43,7 @@ pub(in crate::api) async fn list(
     let warning = of_empty_page(&state, (&steps, &query.after), |projector| {
         [
             policy.as_ref().and_then(|policy| projector.unknown_policy(policy)),
-            rules().find_map(|rule| projector.unknown_rule(rule)),
+            rule.as_ref().and_then(|rule| projector.unknown_rule(rule)),
         ]
     });
     Ok(Json(HeldPage { count, steps, next, warning }))

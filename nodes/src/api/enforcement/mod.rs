@@ -6,5 +6,4 @@ pub(super) mod cases;
 pub mod commands;
 pub(super) mod flag_groups;
 pub(super) mod held_steps;
-pub(super) mod older_policies;
 pub(super) mod policies;

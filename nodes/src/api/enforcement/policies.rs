@@ -1,26 +1,19 @@
 //! Endpoints to list, validate and adopt policies.
 
-use super::older_policies;
 use crate::api::ApiState;
 use crate::api::http::extract::{UnchangedSince, Write};
 use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::writes::write::{author_and_reason, commit_unless_changed};
 use crate::api::writes::{levels, write_guard};
 use axum::Json;
-use axum::http::HeaderMap;
 use events::vocabulary::{PoliciesAdopted, WriteSubject};
 use nodes_api::{AdoptPolicies, Done, Policies, PolicyReport, PolicyText, RefusalCode};
 use projector::AdoptionPreview;
 use projector::policy::{self, Policy, PolicyTargets};
 
-pub(in crate::api) async fn list(state: ApiState, headers: HeaderMap) -> ApiResult<Policies> {
+pub(in crate::api) async fn list(state: ApiState) -> ApiResult<Policies> {
     Ok(Json(state.read(|projector| Policies {
-        adopted: projector.policies().map(|mut adopted| {
-            if adopted.policies.iter().any(Policy::confines) {
-                adopted.text = older_policies::for_client(&headers, &adopted.text);
-            }
-            adopted
-        }),
+        adopted: projector.policies(),
         breaker: projector.tightest_breaker(),
         held: projector.held_count(),
         parts: projector.breaker_parts(),
@@ -33,7 +26,7 @@ pub(in crate::api) async fn check(
     Write { body, .. }: Write<PolicyText>,
 ) -> ApiResult<PolicyReport> {
     let (there, copy) = state.read(|projector| (projector.selectable(), projector.trial_copy()));
-    let policies = read("text", &older_policies::restored(&body.text), &there)?;
+    let policies = read("text", &projector::with_released_names(&body.text), &there)?;
     let preview = copy.with_policies(&policies);
     Ok(Json(PolicyReport { policies, preview }))
 }
@@ -44,7 +37,7 @@ pub(in crate::api) async fn adopt(
     Write { body, caller, key, .. }: Write<AdoptPolicies>,
 ) -> ApiResult<Done> {
     let (there, copy) = state.read(|projector| (projector.selectable(), projector.trial_copy()));
-    let text = older_policies::restored(&body.text);
+    let text = projector::with_released_names(&body.text);
     let policies = read("text", &text, &there)?;
     if policies.iter().any(Policy::confines) {
         levels::require(&state, projector::features::CONFINEMENT, "the step `confine`")?;

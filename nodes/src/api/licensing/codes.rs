@@ -2,6 +2,7 @@
 
 use super::generated_codes::GeneratedCodes;
 use crate::api::ApiState;
+use crate::api::admin::heartbeat_interval::check_lease;
 use crate::api::devices::naming;
 use crate::api::http::extract::Write;
 use crate::api::http::refusal::{ApiResult, Refused, each_row};
@@ -61,6 +62,11 @@ pub(in crate::api) async fn issue(
     let reference = naming::name("reference", issue.reference)?;
     let by = caller.to_string();
     let batch = issue.batch.unwrap_or_else(|| name(&state, key.as_ref()));
+    state.read(|projector| match projector.code_batch(&batch) {
+        // The codes may be sold already, so their registration can always be repeated.
+        Some(known) if known.plan.lease_seconds == plan.lease_seconds => Ok(()),
+        _ => check_lease(&plan.name, plan.lease_seconds, projector.heartbeat_millis()),
+    })?;
     let digesting = state.clone();
     let digests = move || {
         let digests = codes.iter().enumerate().map(|(n, code)| digest(&digesting, code, Some(n)));

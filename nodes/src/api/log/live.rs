@@ -157,7 +157,9 @@ impl Watcher {
         match &changed.content {
             FeedContent::Changes { stamp, changes } => {
                 self.seen = changed.index;
-                let changes = self.projector.read(|projector| projector.for_streams(changed.index, changes));
+                let changes = self.projector.read(|projector| {
+                    Vec::from_iter(changes.iter().map(|change| projector.shown_change(changed.index, change)))
+                });
                 let event = LiveEvent::Changes { index: changed.index, stamp: *stamp, changes };
                 sse_event(&event, Some(self.restore.id_of(changed.index)))
             }

@@ -86,7 +86,9 @@ impl ChangeRange {
 fn event(state: &ApiState, changed: &FeedEntry) -> Option<LiveEvent> {
     match &changed.content {
         FeedContent::Changes { stamp, changes } => {
-            let changes = state.read(|projector| projector.for_streams(changed.index, changes));
+            let changes = state.read(|projector| {
+                Vec::from_iter(changes.iter().map(|change| projector.shown_change(changed.index, change)))
+            });
             Some(LiveEvent::Changes { index: changed.index, stamp: *stamp, changes })
         }
         FeedContent::Leadership { .. } | FeedContent::Replaced | FeedContent::Restored(_) => None,

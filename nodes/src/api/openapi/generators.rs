@@ -39,10 +39,6 @@ pub(super) fn complete(document: &mut Value) {
         let body = &operation["requestBody"]["content"]["application/json"]["schema"]["$ref"];
         sent.extend(body.as_str().and_then(|body| body.strip_prefix(SCHEMAS)).map(ToOwned::to_owned));
     }
-    // No route sends this change, and released clients cannot read it.
-    if let Some(changes) = document["components"]["schemas"]["Change"]["oneOf"].as_array_mut() {
-        changes.retain(|change| label_of(change).as_deref() != Some("code"));
-    }
     let mut named = Map::new();
     for (name, schema) in members_of(&mut document["components"]["schemas"]) {
         name_variants(name, schema, &mut named);
@@ -51,31 +47,8 @@ pub(super) fn complete(document: &mut Value) {
         schemas.extend(named);
     }
     for (name, schema) in members_of(&mut document["components"]["schemas"]) {
-        deprecate_superseded(schema);
         if !sent.contains(name) {
             clock_times::describe(schema);
-        }
-    }
-}
-
-/// Marks the fields that can misname a flag's rule or subject, wherever the schema has their replacement.
-fn deprecate_superseded(schema: &mut Value) {
-    let Some(properties) = schema.get_mut("properties").and_then(Value::as_object_mut) else { return };
-    let present: BTreeSet<String> = properties.keys().cloned().collect();
-    for (name, property) in properties {
-        let replacement = match name.as_str() {
-            "subject" | "subjects" | "most_of" => "about",
-            "rule" | "scenario" => "rule_name",
-            // In some changes, `kind` is that of an operation.
-            "kind" | "because" if property["$ref"] == format!("{SCHEMAS}FlagKind") => "rule_name",
-            "flags" => "flags_by_rule",
-            _ => continue,
-        };
-        if present.contains(replacement) {
-            let description = property["description"].as_str().unwrap_or_default();
-            property["description"] =
-                format!("Deprecated: use `{replacement}`. {description}").trim_end().into();
-            property["deprecated"] = true.into();
         }
     }
 }

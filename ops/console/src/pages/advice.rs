@@ -6,7 +6,7 @@ use maud::{Html, html};
 use nodes_api::HealthIssueView;
 use projector::view::advice::Advice;
 
-/// The advice as sentences, or else the node's own: an older node sends no advice, and a newer one may send an action
+/// The advice as sentences, or else the node's own, because a newer node may send an action
 /// that this version does not know.
 #[must_use]
 pub fn advice_text(advice: &[Advice], node_sentence: &str) -> Html {

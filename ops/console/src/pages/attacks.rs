@@ -85,7 +85,7 @@ pub(super) async fn read(
     let held = held.unwrap_or(Listed { items: Vec::new(), is_partial: true });
     let is_partial = cases.is_partial || held.is_partial;
     let attack = |(rule, &count): (&String, &u32)| {
-        let held = held.items.iter().filter(|step| step.flag_name() == rule).count();
+        let held = held.items.iter().filter(|step| step.rule_name == *rule).count();
         (
             Attack {
                 held,
@@ -109,16 +109,17 @@ pub(super) async fn read(
         if let Some(flag) = flag.filter(|_| !attack.is_answered() && !attack.is_over(now)) {
             let detail = api.get(endpoints::SHOW_FLAG.at(flag)).await.ok();
             let ladders = detail.into_iter().flat_map(|detail| detail.ladders);
-            // For each policy, all flags of a subject share one escalation state. But unrelated rules have this kind.
-            let is_shared = attack.kind != Some(FlagKind::CodeReuse);
+            // For each policy, a subject's flags of one kind share an escalation state. Nodes of 0.5.0 report
+            // `code_reuse` for rules that have no kind.
+            let is_shared = attack.kind.is_some_and(|kind| kind != FlagKind::CodeReuse);
             let acting = ladders.filter(|ladder| !ladder.simulate && (is_shared || ladder.flag == flag));
             attack.ladder = acting.min_by_key(|ladder| ladder.flag != flag);
         }
         // This reads many devices, so do it only for the most severe attack.
-        if let Some(kind) = attack.kind.filter(|_| at == 0 && !attack.is_over(now)) {
+        if at == 0 && !attack.is_over(now) {
             let devices: BTreeSet<DeviceId> =
                 attack.subjects.iter().filter_map(|(subject, _)| subject.device()).collect();
-            attack.common = distinctions(api, kind.as_str(), &devices).await;
+            attack.common = distinctions(api, &attack.rule, &devices).await;
         }
         attack
     });
@@ -128,7 +129,7 @@ pub(super) async fn read(
 fn attack_of(rule: &str, count: u32, flags: &[FlagView], cases: &[CaseView]) -> Attack {
     let (flags, cases): (Vec<_>, Vec<_>) = (
         flags.iter().filter(|flag| flag.rule() == rule).collect(),
-        cases.iter().filter(|case| case.flag_name() == rule).collect(),
+        cases.iter().filter(|case| case.rule_name == rule).collect(),
     );
     let label = |subject: &FlagSubject| {
         cases.iter().find(|case| case.subject == *subject).and_then(|case| case.label.clone())
@@ -149,7 +150,7 @@ fn attack_of(rule: &str, count: u32, flags: &[FlagView], cases: &[CaseView]) -> 
     Attack {
         rule: rule.to_owned(),
         title: String::new(),
-        kind: flags.first().map(|flag| flag.kind),
+        kind: flags.first().and_then(|flag| flag.raises),
         count,
         is_on_trial: !flags.is_empty() && flags.iter().all(|flag| flag.reports_only()),
         latest: flags.iter().map(|flag| flag.raised_at).max().unwrap_or_default(),

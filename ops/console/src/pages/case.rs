@@ -30,7 +30,7 @@ pub(crate) async fn show(State(console): Shared, Path(number): Path<String>) -> 
     );
     // Support staff may decide a case, but may not read its flag.
     let detail = detail.ok();
-    let rule = case.flag_name();
+    let rule = &case.rule_name;
     let label = case.label.as_deref();
     let now = ops_present::times::now();
     let main = html! {
@@ -118,7 +118,7 @@ fn decision(forms: &Forms, case: &CaseView) -> Html {
         Some(_) => Some(List::Approvals),
         None => case.decision.is_none().then_some(List::Restrictions),
     };
-    let has_copies = case.kind == FlagKind::Clone;
+    let has_copies = case.rule_name == FlagKind::Clone.as_str();
     html! {
         @if let Some(list) = list.filter(|list| forms.may(right_for(*list))) {
             form.step #decide method="post" action="/act/decide" {

@@ -51,7 +51,7 @@ impl Lists<'_> {
         // Held steps are released only as shown, so that an operator has seen each of them.
         let offers_every =
             list != List::Held && rows.len() > SHOWN && shown.len() == SHOWN && forms.may(Right::Many);
-        let has_copies = rows.iter().any(|row| row.kind == FlagKind::Clone);
+        let has_copies = rows.iter().any(|row| row.rule == FlagKind::Clone.as_str());
         html! {
             form.decide.cases id=(list.id()) method="post" action=(if list == List::Held { "/act/held" } else { "/act/decide" }) {
                 div.listhead {
@@ -152,8 +152,8 @@ mod tests {
     fn the_form_for_held_steps_names_only_the_steps_that_it_shows() {
         let step = |number: u8| {
             let json = serde_json::json!({
-                "subject": FlagSubject::Device(DeviceId::from_bytes([number; 16])), "step": OperationKind::Restrict,
-                "policy": "clone", "flag": FlagId::from_bytes([number; 8]), "kind": "clone", "scenario": null,
+                "about": FlagSubject::Device(DeviceId::from_bytes([number; 16])), "step": OperationKind::Restrict,
+                "policy": "clone", "flag": FlagId::from_bytes([number; 8]), "rule_name": "clone",
                 "found_at": 1_000, "licensed": number == 1,
             });
             serde_json::from_value::<HeldStep>(json).expect("a held step")

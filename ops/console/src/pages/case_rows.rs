@@ -6,7 +6,7 @@ use super::parts::{since, time, words};
 use events::case_number::CaseNumber;
 use events::ids::{FlagId, LogIndex};
 use events::time::Timestamp;
-use events::vocabulary::shared::{FlagKind, OperationKind};
+use events::vocabulary::shared::OperationKind;
 use maud::{Html, html};
 use nodes_client::Api;
 use ops_present::output::thousands;
@@ -53,7 +53,6 @@ impl List {
 pub(super) struct Row<'a> {
     pub(super) list: List,
     pub(super) rule: &'a str,
-    pub(super) kind: FlagKind,
     pub(super) case: Option<CaseNumber>,
     pub(super) flag: FlagId,
     pub(super) subject: &'a FlagSubject,
@@ -86,8 +85,7 @@ impl<'a> Row<'a> {
         let ask = case.asks.as_ref().filter(|_| case.standing == CaseStatus::Asks);
         Row {
             list: if ask.is_some() { List::Approvals } else { List::Restrictions },
-            rule: case.flag_name(),
-            kind: case.kind,
+            rule: &case.rule_name,
             case: Some(case.case),
             flag: case.flag,
             subject: &case.subject,
@@ -102,8 +100,7 @@ impl<'a> Row<'a> {
     fn of_held_step(held: &'a HeldStep) -> Self {
         Row {
             list: List::Held,
-            rule: held.flag_name(),
-            kind: held.kind,
+            rule: &held.rule_name,
             case: None,
             flag: held.flag,
             subject: &held.subject,
@@ -127,7 +124,6 @@ impl<'a> Row<'a> {
         Row {
             list: List::Flags,
             rule: flag.rule(),
-            kind: flag.kind,
             case: None,
             flag: flag.id,
             subject: &flag.subject,

@@ -38,7 +38,6 @@ pub(super) const CONFIRM: &str = "“Confirm” only records that the detection 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Filter {
-    #[serde(alias = "kind")]
     pub(super) rule: String,
     /// Shows only this [`List`].
     pub(super) list: String,
@@ -305,7 +304,7 @@ async fn history(console: &Console, filter: &Filter, titles: &RuleTitles, now: T
             tr {
                 td { (case_link(case.case)) }
                 td.subject { (subject(&case.subject, case.label.as_deref())) }
-                td.minor { (titles.title(case.flag_name())) }
+                td.minor { (titles.title(&case.rule_name)) }
                 td.minor { @if let Some(step) = case.step { (words(step.as_str())) } }
                 td.status {
                     @match &case.decision {

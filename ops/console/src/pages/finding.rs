@@ -247,8 +247,8 @@ fn held_step(forms: &Forms, detail: &FlagDetail) -> Html {
                 p { "The circuit breaker holds the next step." }
                 (hidden("flag", flag.id))
                 (forms.fields("held").reason())
-                (buttons(List::Held, flag.kind == FlagKind::Clone))
-                p.effect { (explanation(List::Held, flag.kind == FlagKind::Clone)) }
+                (buttons(List::Held, flag.raises == Some(FlagKind::Clone)))
+                p.effect { (explanation(List::Held, flag.raises == Some(FlagKind::Clone))) }
             }
         }
     }
@@ -286,7 +286,7 @@ mod tests {
         let step = |kind, is_here| json!({ "kind": kind, "lasts": "", "approvals": 0, "is_here": is_here });
         serde_json::from_value(json!({
             "flag": {
-                "id": id, "kind": "tamper", "subject": subject, "raised": 9, "raised_at": 1_790_000_000_000_u64,
+                "id": id, "rule_name": "tamper", "raises": "tamper", "about": subject, "raised": 9, "raised_at": 1_790_000_000_000_u64,
                 "evidence": [9], "count": 4, "cleared": null, "found": found,
             },
             "right": null, "says": null, "devices": [], "case": null,
@@ -296,7 +296,7 @@ mod tests {
                 "says": "would hit 3 terminals on eu.shop-7, 3 with a license",
             }],
             "ladders": [{
-                "policy": "factory", "simulate": false, "flag": id, "kind": "tamper", "until": 0,
+                "policy": "factory", "simulate": false, "flag": id, "rule_name": "tamper", "until": 0,
                 "steps": [step("notify", true), step("ban-source", false)],
                 "now": "under `notify`", "next": "`ban-source` for 1h, if the finding is still open",
             }],

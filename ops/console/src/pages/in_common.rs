@@ -9,13 +9,13 @@ use ops_present::views::shared_properties::{Distinction, SharedProperty, distinc
 
 /// Renders nothing if there are few devices, or nothing sets them apart. All items are of one rule.
 pub(super) async fn panel(api: &Api, pending: &PendingDecisions) -> Html {
-    let cases = pending.cases.iter().map(|case| (case.kind, &case.subject));
-    let held = pending.held.iter().map(|step| (step.kind, &step.subject));
+    let cases = pending.cases.iter().map(|case| (&case.rule_name, &case.subject));
+    let held = pending.held.iter().map(|step| (&step.rule_name, &step.subject));
     let items =
-        Vec::from_iter(cases.chain(held).chain(pending.flags.iter().map(|it| (it.kind, &it.subject))));
-    let Some((kind, _)) = items.first() else { return html! {} };
+        Vec::from_iter(cases.chain(held).chain(pending.flags.iter().map(|it| (&it.rule_name, &it.subject))));
+    let Some((rule, _)) = items.first() else { return html! {} };
     let devices = items.iter().filter_map(|(_, subject)| subject.device()).collect();
-    let found = distinctions(api, kind.as_str(), &devices).await;
+    let found = distinctions(api, rule, &devices).await;
     html! {
         @if !found.is_empty() {
             section.panel.common #common {

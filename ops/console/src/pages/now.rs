@@ -142,7 +142,7 @@ fn decisions(now: &Overview, pending: &[BulkChangeView]) -> Html {
             "#automation",
         ));
     }
-    let flags: u32 = now.flags.values().sum();
+    let flags: u32 = now.flags_by_rule.values().sum();
     if let Some(work) = now.work() {
         items.push(item(&work, "Confirm or reverse what automation did, or approve what it asks.", "/cases"));
     } else if flags > 0 {

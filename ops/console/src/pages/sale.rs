@@ -23,7 +23,7 @@ use nodes_client::Api;
 use ops_present::output::{Column, counted, thousands};
 use ops_present::views::sales::{Sale, code_status, entitlements_text, kind_text, sold_term};
 use ops_present::views::search::{reason_text, search};
-use projector::view::{CodeKind, LicenseState, LicenseView};
+use projector::view::{CodeKind, LicenseState};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
@@ -247,11 +247,7 @@ fn void(forms: &Forms, id: LicenseId, reference: &str, codes: &[SoldCode], is_wh
 
 pub(super) const COLUMNS: &[Column<SoldCode>] = &[
     ("license", |code| code.license.to_string()),
-    // Released exports call a license that starts later expired.
-    ("status", |code| {
-        let redeemed = code.redeemed.clone().map(|license| LicenseView { starts_at: None, ..license });
-        code_status(&SoldCode { redeemed, ..code.clone() }).to_owned()
-    }),
+    ("status", |code| code_status(code).to_owned()),
     ("plan", |code| code.redeemed.as_ref().map_or(&code.plan, |license| &license.plan).name.clone()),
     ("device", |code| code.device.as_ref().map(|device| device.device.to_string()).unwrap_or_default()),
     ("label", |code| code.device.as_ref().and_then(|device| device.label.clone()).unwrap_or_default()),

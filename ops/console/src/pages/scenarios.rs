@@ -230,7 +230,7 @@ fn test_result(fields: Option<Fields>, report: &BackTestReport, text: &str, sinc
             @for hits in &report.scenarios { @for gap in gaps(hits) { p.quiet { (title(&hits.scenario)) ": " (prose(&gap)) } } }
             div.columns {
                 div { (findings("raised only by the new rules", report.gained_count, report.gained.iter().map(|flag| (flag.rule(), &flag.subject)).collect())) }
-                div { (findings("no longer raised by the new rules", report.lost_count, report.lost.iter().map(|flag| (flag.name(), &flag.subject)).collect())) }
+                div { (findings("no longer raised by the new rules", report.lost_count, report.lost.iter().map(|flag| (flag.rule_name.as_str(), &flag.subject)).collect())) }
             }
             (adoption(fields, text, since, "Adopt the new rules"))
         }

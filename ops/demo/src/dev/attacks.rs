@@ -174,7 +174,7 @@ impl Attackers<'_> {
             Ok(open_flags(&self.api)
                 .await?
                 .into_iter()
-                .find(|flag| flag.kind == kind && flag.subject == subject))
+                .find(|flag| flag.raises == Some(kind) && flag.subject == subject))
         })
         .await
     }

@@ -193,8 +193,9 @@ fn count_heartbeats(
 }
 
 fn count_flags(flags: &[FlagView]) -> FlagCounts {
-    let of =
-        |wanted| u32::try_from(flags.iter().filter(|flag| flag.kind == wanted).count()).unwrap_or(u32::MAX);
+    let of = |wanted| {
+        u32::try_from(flags.iter().filter(|flag| flag.raises == Some(wanted)).count()).unwrap_or(u32::MAX)
+    };
     FlagCounts {
         clone: of(FlagKind::Clone),
         replay: of(FlagKind::Replay),

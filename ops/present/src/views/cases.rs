@@ -25,36 +25,29 @@ pub(super) const LOOK_FOR: Duration = Duration::from_millis(500);
 /// Filters for flags, cases and held steps. An empty text selects everything.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Selection<'a> {
-    /// The name of a rule, or a flag kind.
+    /// The name of a rule.
     pub rule: &'a str,
     /// The result of [`grouped_rules`].
     pub except_groups: &'a str,
 }
 
 impl Selection<'_> {
-    /// A query for a name that is also a flag kind returns all rules that raise this kind.
-    fn has_rule(self, rule: &str) -> bool {
-        self.rule.is_empty() || self.rule.eq_ignore_ascii_case(rule)
-    }
-
     #[must_use]
     pub fn held_steps(self) -> HeldQuery {
         let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        let kind = self.rule.to_ascii_lowercase().parse().ok();
-        let scenario = given(self.rule).filter(|_| kind.is_none());
-        HeldQuery { kind, scenario, except_groups: given(self.except_groups), ..Default::default() }
+        HeldQuery { rule: given(self.rule), except_groups: given(self.except_groups), ..Default::default() }
     }
 
     #[must_use]
     pub fn open_cases(self) -> CaseQuery {
-        let HeldQuery { kind, scenario: rule, except_groups, .. } = self.held_steps();
-        CaseQuery { open: Some(true), kind, rule, except_groups, ..Default::default() }
+        let HeldQuery { rule, except_groups, .. } = self.held_steps();
+        CaseQuery { open: Some(true), rule, except_groups, ..Default::default() }
     }
 
     #[must_use]
     pub fn open_flags(self) -> FlagQuery {
-        let HeldQuery { kind, scenario, except_groups, .. } = self.held_steps();
-        FlagQuery { open: Some(true), kind, scenario, except_groups, ..Default::default() }
+        let HeldQuery { rule, except_groups, .. } = self.held_steps();
+        FlagQuery { open: Some(true), rule, except_groups, ..Default::default() }
     }
 }
 
@@ -123,9 +116,8 @@ pub async fn waiting(api: &Api, selection: Selection<'_>) -> Result<PendingDecis
         PendingDecisions { cases: cases.items, held: held.items, flags: flags.items, is_partial };
     let of_held = pending.held.iter().map(|step| step.flag);
     let listed: BTreeSet<FlagId> = pending.cases.iter().map(|case| case.flag).chain(of_held).collect();
-    pending.cases.retain(|case| needs_decision(case) && selection.has_rule(case.flag_name()));
-    pending.held.retain(|step| selection.has_rule(step.flag_name()));
-    pending.flags.retain(|flag| !listed.contains(&flag.id) && selection.has_rule(flag.rule()));
+    pending.cases.retain(|case| needs_decision(case));
+    pending.flags.retain(|flag| !listed.contains(&flag.id));
     pending.cases.sort_by_key(|case| {
         (case.standing != CaseStatus::Asks, std::cmp::Reverse(weight(case)), case.opened_at)
     });
@@ -140,7 +132,6 @@ pub async fn decided(api: &Api, rule: &str) -> Result<Listed<CaseView>> {
     cases
         .items
         .retain(|case| case.decision.is_some() || case.confirmed || case.standing == CaseStatus::Ended);
-    cases.items.retain(|case| selection.has_rule(case.flag_name()));
     Ok(cases)
 }
 

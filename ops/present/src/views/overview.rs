@@ -7,7 +7,7 @@ use crate::output::{joined, thousands};
 use anyhow::Result;
 use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
-use events::vocabulary::shared::{FlagKind, Legitimacy};
+use events::vocabulary::shared::Legitimacy;
 use nodes_api::health_issues::OLD_STATE;
 use nodes_api::{AuthorizerView, RequestMinute, Role, Status, endpoints};
 use nodes_client::Api;
@@ -36,8 +36,6 @@ pub struct Overview {
     pub heartbeats_per_second: Option<f64>,
     /// Silent devices, by region.
     pub silent: BTreeMap<String, u32>,
-    /// Open flags.
-    pub flags: BTreeMap<FlagKind, u32>,
     pub flags_by_rule: BTreeMap<String, u32>,
     /// Cases that need an operator's decision.
     pub undecided: usize,
@@ -128,8 +126,7 @@ fn now_of(
         heartbeats: counts.heartbeats,
         heartbeats_per_second: heartbeats_per_second.or_else(|| of_one_reading(newest, &charts)),
         silent: charts.silent.clone(),
-        flags: counts.flags.clone(),
-        flags_by_rule: counts.named_flags(),
+        flags_by_rule: counts.flags_by_rule.clone(),
         undecided: undecided.count,
         undecided_is_partial: undecided.is_partial,
         breaker: newest.breaker,

@@ -8,38 +8,36 @@ use events::ids::{DeviceId, FlagId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
-use events::vocabulary::shared::{FlagKind, OperationKind};
+use events::vocabulary::shared::OperationKind;
 use nodes_api::endpoint::{Address, NoBody};
 use nodes_api::{FlagQuery, endpoints};
 use nodes_client::Api;
-use projector::view::{FlagSubject, FlagView, TypedId};
+use projector::view::{FlagSubject, FlagView};
 use projector::{CaseStatus, CaseView, HeldStep};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The time limit for reading the devices with one kind of flag.
+/// The time limit for reading the devices of one rule.
 const READ_FOR: Duration = Duration::from_secs(60);
 
-/// The number of flags shown per kind.
+/// The number of flags shown per rule.
 const LATEST: usize = 3;
 
 #[derive(Serialize)]
 pub struct Report {
-    /// One summary per kind of flag, sorted by number of devices, largest first.
+    /// One summary per rule, sorted by number of devices, largest first.
+    #[serde(rename = "found_by_rule")]
     pub found: Vec<FindingSummary>,
     /// Commands that operators issued, sorted by first occurrence. Expired bans are omitted.
     pub ordered: Vec<OrderSummary>,
 }
 
-/// A summary of all flags of one kind or rule.
+/// A summary of all flags of one rule.
 #[derive(Debug, Serialize)]
 pub struct FindingSummary {
-    pub kind: FlagKind,
-    /// Set in a summary of one rule.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub rule_name: Option<String>,
-    /// The rules that raised them. A protocol check is named by its kind.
+    pub rule_name: String,
+    /// Contains only `rule_name`.
     pub rules: BTreeSet<String>,
     /// The description of this kind of flag, if it applies to all of them.
     pub means: Option<&'static str>,
@@ -71,8 +69,8 @@ pub struct FindingSummary {
 pub struct LatestFinding {
     pub flag: FlagId,
     pub rule_name: String,
+    #[serde(rename = "about")]
     pub subject: FlagSubject,
-    pub about: TypedId,
     /// The flag's description, if a detection rule raised it.
     pub says: Option<String>,
 }
@@ -95,8 +93,8 @@ pub struct OrderSummary {
     pub first: Timestamp,
 }
 
-/// Reads what happened from this moment on. Programs expect one summary for each kind, and people one for each rule.
-pub async fn read(api: &Api, since: Moment, by_rule: bool) -> Result<Report> {
+/// Reads what happened from this moment on.
+pub async fn read(api: &Api, since: Moment) -> Result<Report> {
     let (mut flags, held, orders, bans) = tokio::try_join!(
         flags(api, since),
         pages::all(api, endpoints::HELD_STEPS),
@@ -129,14 +127,12 @@ pub async fn read(api: &Api, since: Moment, by_rule: bool) -> Result<Report> {
         flags.extend(all.into_iter().filter(|flag| older.contains(&flag.id)));
     }
     flags.sort_by_key(|flag| std::cmp::Reverse(flag.raised));
-    let groups: BTreeSet<_> = flags.iter().map(|flag| (flag.kind, by_rule.then(|| flag.rule()))).collect();
-    let mut found: Vec<_> = groups
-        .into_iter()
-        .filter_map(|(kind, rule)| found(kind, rule, since, &flags, &cases, &held))
-        .collect();
+    let rules: BTreeSet<_> = flags.iter().map(FlagView::rule).collect();
+    let mut found =
+        Vec::from_iter(rules.into_iter().filter_map(|rule| found(rule, since, &flags, &cases, &held)));
     found.sort_by_key(|(found, _)| std::cmp::Reverse((found.devices, found.findings)));
     for (found, devices) in &mut found {
-        let flagged = flagged(api, found.kind.as_str(), devices, READ_FOR).await?;
+        let flagged = flagged(api, &found.rule_name, devices, READ_FOR).await?;
         found.flagged = flagged.len();
         found.licensed = flagged.iter().filter(|device| device.license.is_some()).count();
         found.common = if flagged.len() > 1 { shared(&flagged) } else { Vec::new() };
@@ -181,19 +177,15 @@ async fn latest<P: pages::Page>(
     Ok(latest)
 }
 
-/// Summarizes the flags of one kind or rule, and returns the devices of those that are open.
+/// Summarizes the flags of one rule, and returns the devices of those that are open.
 fn found(
-    kind: FlagKind,
-    rule: Option<&str>,
+    rule: &str,
     since: Moment,
     flags: &[FlagView],
     cases: &[CaseView],
     held: &[HeldStep],
 ) -> Option<(FindingSummary, BTreeSet<DeviceId>)> {
-    let flags: Vec<_> = flags
-        .iter()
-        .filter(|flag| flag.kind == kind && rule.is_none_or(|rule| flag.rule() == rule))
-        .collect();
+    let flags: Vec<_> = flags.iter().filter(|flag| flag.rule_name == rule).collect();
     let ids: BTreeSet<_> = flags.iter().map(|flag| flag.id).collect();
     let devices: BTreeSet<DeviceId> = flags.iter().flat_map(|flag| flag.devices()).collect();
     let mut taken = BTreeMap::<OperationKind, StepCounts>::new();
@@ -210,17 +202,14 @@ fn found(
         flag: flag.id,
         rule_name: flag.rule().to_owned(),
         subject: flag.subject.clone(),
-        about: (&flag.subject).into(),
         says: flag.says(),
     });
+    let kind =
+        flags.first()?.shown_kind().filter(|kind| flags.iter().all(|flag| flag.shown_kind() == Some(*kind)));
     let found = FindingSummary {
-        kind,
-        rule_name: rule.map(ToOwned::to_owned),
-        rules: flags.iter().map(|flag| flag.rule().to_owned()).collect(),
-        means: flags
-            .iter()
-            .all(|flag| flag.shown_kind().is_some())
-            .then(|| events::case_notice::reason(kind)),
+        rule_name: rule.to_owned(),
+        rules: BTreeSet::from([rule.to_owned()]),
+        means: kind.map(events::case_notice::reason),
         findings: flags.len(),
         earlier: flags.iter().filter(|flag| since.is_after(flag.raised, flag.raised_at)).count(),
         open: flags.iter().filter(|flag| flag.cleared.is_none()).count(),

@@ -5,7 +5,6 @@ use crate::output::joined;
 use crate::times;
 use anyhow::Result;
 use events::ids::CodeBatchId;
-use events::limits::{RENEWALS_PER_LEASE, RESUME_INTERVAL_MILLIS_MIN};
 use events::text::with_plain_signs;
 use events::vocabulary::license::Plan;
 use nodes_api::{CodeFate, LicenseAction, SaleQuery, SoldCode, endpoints};
@@ -61,22 +60,10 @@ pub async fn heartbeat_millis(api: &Api) -> Option<u32> {
     timeout(STATUS_WITHIN, api.get(endpoints::STATUS)).await.ok()?.ok()?.heartbeat_ms
 }
 
-/// Refuses a lease with which license tokens would expire before a terminal can renew them. An unknown heartbeat
+/// The check that a node applies, for codes that are written to a file before any node sees them. An unknown heartbeat
 /// interval counts as a short one.
 pub fn check_lease(lease_seconds: u32, heartbeat_millis: Option<u32>) -> Result<()> {
-    let interval_millis = u64::from(heartbeat_millis.unwrap_or(0));
-    let (needed_seconds, limit) = if interval_millis < RESUME_INTERVAL_MILLIS_MIN {
-        (RENEWALS_PER_LEASE * RESUME_INTERVAL_MILLIS_MIN / 1_000, "the renewal rate limit allows")
-    } else {
-        ((2 * interval_millis).div_ceil(1_000), "two heartbeat intervals")
-    };
-    if u64::from(lease_seconds) >= needed_seconds {
-        return Ok(());
-    }
-    let needed = times::in_words(needed_seconds);
-    Err(usage(format!(
-        "the lease is shorter than {limit} ({needed}), so paid terminals would stop; choose a longer one"
-    )))
+    nodes_api::check_lease(lease_seconds, heartbeat_millis.unwrap_or(0)).map_err(usage)
 }
 
 /// Whether an action on a whole order or batch includes this code. A renewal skips canceled licenses, so that it does

@@ -117,7 +117,7 @@ pub fn firmware_text(device: &DeviceSummary) -> String {
     }
 }
 
-/// Like [`service_text`], with the values of released exports.
+/// Like [`service_text`], with the values of `service.reason`, for exports.
 #[must_use]
 pub fn reason_text(service: Option<&Service>) -> String {
     match service.map(|service| service.reason) {

@@ -44,13 +44,13 @@ impl Distinction {
     }
 }
 
-/// What sets these devices, which all have an open flag of this kind, apart from the fleet. Empty if there are few
+/// What sets these devices, which all have an open flag of this rule, apart from the fleet. Empty if there are few
 /// devices, or if the node cannot count the fleet.
-pub async fn distinctions(api: &Api, kind: &str, devices: &BTreeSet<DeviceId>) -> Vec<Distinction> {
+pub async fn distinctions(api: &Api, rule: &str, devices: &BTreeSet<DeviceId>) -> Vec<Distinction> {
     if devices.len() < DEVICES_MIN {
         return Vec::new();
     }
-    let (found, fleet) = tokio::join!(flagged(api, kind, devices, LOOK_FOR), count_connected(api, None));
+    let (found, fleet) = tokio::join!(flagged(api, rule, devices, LOOK_FOR), count_connected(api, None));
     let mut found = found.unwrap_or_default();
     found.retain(|device| device.last_heard != Timestamp::ZERO);
     let Some(fleet) = fleet.filter(|_| found.len() >= DEVICES_MIN) else { return Vec::new() };
@@ -85,15 +85,15 @@ async fn count_connected(api: &Api, with: Option<&SharedProperty>) -> Option<usi
     Some(api.get(endpoints::DEVICES.with(&query)).await.ok()?.total? as usize)
 }
 
-/// Those of these devices that have an open flag of this kind, or as many as are found before the time limit.
+/// Those of these devices that have an open flag of this rule, or as many as are found before the time limit.
 pub async fn flagged(
     api: &Api,
-    kind: &str,
+    rule: &str,
     devices: &BTreeSet<DeviceId>,
     within: Duration,
 ) -> Result<Vec<DeviceSummary>> {
     let (began, mut found) = (Instant::now(), Vec::new());
-    let query = DeviceQuery { flag: Some(kind.parse().map_err(anyhow::Error::msg)?), ..Default::default() };
+    let query = DeviceQuery { rule: Some(rule.to_owned()), ..Default::default() };
     pages::read(api, endpoints::DEVICES.with(&query), usize::MAX, |some| {
         found.extend(some.into_iter().filter(|device| devices.contains(&device.device)));
         Ok(found.len() < devices.len() && began.elapsed() < within)

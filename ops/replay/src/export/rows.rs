@@ -86,8 +86,6 @@ const DEVICES: &[Column] = &[
 ];
 const FLAGS: &[Column] = &[
     text("flag"),
-    text("kind"),
-    text("subject"),
     number("raised"),
     time("raised_at"),
     json("evidence"),
@@ -97,6 +95,7 @@ const FLAGS: &[Column] = &[
     text("cleared_reason"),
     text("rule_name"),
     json("about"),
+    text("raises"),
 ];
 const OPERATIONS: &[Column] = &[
     number("ordered"),
@@ -290,7 +289,7 @@ fn devices(state: &Projector, filter: &Filter, put: Put<'_>) -> Result<()> {
 fn flags(state: &Projector, filter: &Filter, put: Put<'_>) -> Result<()> {
     for flag in state.flags() {
         if !filter.wants_any(&Vec::from_iter(flag.devices()))
-            || !filter.wants_kind(flag.kind.as_str())
+            || !filter.wants_kind(flag.raises().map_or("", |kind| kind.as_str()))
             || !filter.wants_rule(flag.rule())
             || is_before(filter, flag.raised, flag.raised_at)
         {
@@ -299,8 +298,6 @@ fn flags(state: &Projector, filter: &Filter, put: Put<'_>) -> Result<()> {
         let cleared = flag.cleared.as_ref();
         put(vec![
             Cell::text(flag.id),
-            Cell::text(flag.kind),
-            Cell::text(&flag.subject),
             Cell::Number(flag.raised),
             Cell::time(flag.raised_at),
             Cell::Json(serde_json::json!(flag.evidence)),
@@ -309,7 +306,8 @@ fn flags(state: &Projector, filter: &Filter, put: Put<'_>) -> Result<()> {
             Cell::maybe(cleared.map(|cleared| &cleared.by)),
             Cell::maybe(cleared.map(|cleared| &cleared.reason)),
             Cell::text(flag.rule()),
-            Cell::Json(serde_json::json!(projector::view::TypedId::from(&flag.subject))),
+            Cell::Json(serde_json::json!(flag.subject)),
+            Cell::maybe(flag.raises()),
         ])?;
     }
     Ok(())

@@ -25,14 +25,14 @@ impl World<'_> {
                 Change::Legitimacy { device, to, .. } if takes(to) => {
                     self.harmed(Harm::Restricted, &FlagSubject::Device(device), format!("is {to}"));
                 }
-                Change::FlagRaised { flag, kind, subject, .. } => {
+                Change::FlagRaised { flag, rule_name, subject, .. } => {
                     orders_wait = true;
                     let found =
                         self.cluster.read(|fold| fold.flag(&flag).and_then(|flag| flag.found.clone()));
                     if found.as_ref().is_none_or(|found| !found.reports_only) {
                         let by =
                             found.map_or("proof".to_owned(), |found| format!("scenario {}", found.scenario));
-                        self.harmed(Harm::Flagged, &subject, format!("{kind}, by {by}"));
+                        self.harmed(Harm::Flagged, &subject, format!("{rule_name}, by {by}"));
                     }
                 }
                 Change::OperationOrdered { device, directive, by_person: false }

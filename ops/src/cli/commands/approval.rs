@@ -36,11 +36,11 @@ pub(crate) enum ApprovalCommand {
 
 #[derive(Args)]
 #[command(group(
-    ArgGroup::new("which").required(true).multiple(true).args(["id", "policy", "kind", "scenario", "all_held"])
+    ArgGroup::new("which").required(true).multiple(true).args(["id", "policy", "scenario", "all_held"])
 ))]
 pub(crate) struct Selection {
     /// An ID from `muster approval list`
-    #[arg(value_parser = parse_id, conflicts_with_all = ["policy", "kind", "scenario", "all_held"])]
+    #[arg(value_parser = parse_id, conflicts_with_all = ["policy", "scenario", "all_held"])]
     id: Option<Id>,
     #[command(flatten)]
     consent: Consent,
@@ -49,7 +49,7 @@ pub(crate) struct Selection {
     #[command(flatten, next_help_heading = "Held steps")]
     filter: FilterArguments,
     /// Select all held steps
-    #[arg(long, conflicts_with_all = ["policy", "kind", "scenario"])]
+    #[arg(long, conflicts_with_all = ["policy", "scenario"])]
     all_held: bool,
 }
 
@@ -142,9 +142,10 @@ async fn list(global: &Global) -> Result<()> {
             kind: "case",
             action: request.kind.to_string(),
             subject: case.subject.to_string(),
-            cause: case.flag_name().to_owned(),
+            cause: case.rule_name.clone(),
             expires: Some(request.until),
-            effect: Some(request.effect.clone()).filter(|effect| !effect.is_empty()),
+            effect: Some(projector::view::advice::advice_text(&request.advice, &request.effect))
+                .filter(|effect| !effect.is_empty()),
         })
     });
     let steps = steps.iter().map(|held| Approval {
@@ -152,7 +153,7 @@ async fn list(global: &Global) -> Result<()> {
         kind: "held_step",
         action: held.step.to_string(),
         subject: held.subject.to_string(),
-        cause: held.flag_name().to_owned(),
+        cause: held.rule_name.clone(),
         expires: None,
         effect: None,
     });

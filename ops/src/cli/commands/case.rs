@@ -182,11 +182,11 @@ impl FilterArguments {
         Ok(Some(devices.into_iter().map(|device| device.device).collect()))
     }
 
+    /// Applies the filters that the API lacks.
     fn matches(&self, case: &CaseView, of_lot: Option<&BTreeSet<DeviceId>>) -> bool {
         let is_of_lot =
             |devices: &BTreeSet<DeviceId>| case.device.is_some_and(|device| devices.contains(&device));
-        self.kind.is_none_or(|kind| case.kind == kind)
-            && self.policy.as_ref().is_none_or(|policy| case.policy.as_ref() == Some(policy))
+        self.policy.as_ref().is_none_or(|policy| case.policy.as_ref() == Some(policy))
             && self.since.is_none_or(|since| !since.is_after(case.opened, case.opened_at))
             && of_lot.is_none_or(is_of_lot)
     }
@@ -324,7 +324,7 @@ const COLUMNS: &[Column<CaseView>] = &[
     ("status", |case| case.standing.as_str().to_owned()),
     ("step", what),
     ("until", |case| end(case.until)),
-    ("rule", |case| case.flag_name().to_owned()),
+    ("rule", |case| case.rule_name.clone()),
     ("label", |case| or_dash(case.label.as_ref())),
     ("subject", |case| case.subject.to_string()),
     ("opened", |case| case.opened_at.to_string()),
@@ -372,7 +372,7 @@ fn human_detail(detail: &CaseDetail, now: Timestamp) -> String {
     let step = case.step.map_or("nothing yet", |step| step.as_str());
     let policy = case.policy.as_deref().unwrap_or("(built-in default)");
     say("step", &format!("{step}, since {}, by policy {policy}", case.opened_at));
-    say("flag", &format!("{} {}, log index {}", case.flag_name(), case.flag, joined(&case.evidence, ", ")));
+    say("flag", &format!("{} {}, log index {}", case.rule_name, case.flag, joined(&case.evidence, ", ")));
     detail.ladders.iter().for_each(|ladder| text.push_str(&human_ladder(ladder)));
     text.trim_end().to_owned()
 }

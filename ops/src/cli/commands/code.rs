@@ -326,7 +326,6 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         let completed = interrupt.or_result_of(catalog::complete(&api, &mut codes, &file)).await;
         completed.and_then(|()| unsent.write(&file)).context(unsent.what_to_do.clone())?;
     }
-    // Codes that the cluster has once confirmed may be sold, so they are registered with any lease.
     if is_resumed_unsent {
         sales::check_lease(codes.sold.plan.lease_seconds, sales::heartbeat_millis(&api).await)
             .with_context(|| format!("do not sell the codes in {}", file.display()))?;

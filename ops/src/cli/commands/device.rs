@@ -17,7 +17,7 @@ use crate::cli::shared::{lists, naming, options};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use events::ids::{DeviceId, LotId, RegionName, SourceId};
-use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::shared::{Legitimacy, OperationKind};
 use nodes_api::endpoint::Address;
 use nodes_api::{DeviceQuery, endpoints};
 use nodes_client::Api;
@@ -93,9 +93,6 @@ pub(crate) struct ListArguments {
     /// Only devices with an open flag of this rule, such as clone
     #[arg(long, value_name = "NAME")]
     rule: Option<String>,
-    /// Only devices with an open flag of this kind; superseded by --rule
-    #[arg(long, hide = true, value_name = "KIND")]
-    flag: Option<FlagKind>,
     /// Only devices whose license is in this state: active, suspended or expired
     #[arg(long, value_name = "STATE", value_parser = ["active", "suspended", "expired"])]
     license: Option<String>,
@@ -226,7 +223,6 @@ impl ListArguments {
         Ok(DeviceQuery {
             legitimacy: self.legitimacy,
             lot: self.lot,
-            flag: self.flag,
             rule: self.rule.clone(),
             firmware: self.firmware,
             firmware_below: self.firmware_below,

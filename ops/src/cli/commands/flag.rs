@@ -68,9 +68,6 @@ pub(crate) struct ListArguments {
 
 #[derive(Args)]
 struct FilterArguments {
-    /// Only flags of this kind; superseded by --rule
-    #[arg(long, hide = true, value_name = "KIND")]
-    kind: Option<FlagKind>,
     /// Only flags on this device
     #[arg(long, value_name = "DEVICE", conflicts_with = "source")]
     device: Option<DeviceId>,
@@ -152,14 +149,8 @@ impl ListArguments {
 
 impl FilterArguments {
     fn query(&self) -> FlagQuery {
-        let FilterArguments { kind, device, source, scenario } = self;
-        FlagQuery {
-            kind: *kind,
-            device: *device,
-            source: source.clone(),
-            scenario: scenario.clone(),
-            ..Default::default()
-        }
+        let FilterArguments { device, source, scenario } = self;
+        FlagQuery { device: *device, source: source.clone(), rule: scenario.clone(), ..Default::default() }
     }
 }
 
@@ -187,9 +178,11 @@ fn human_list(all: &[MaybeKnown<FlagView>]) -> String {
             flag.raised_at.to_string(),
             flag.count.to_string(),
             first_evidence(&flag.evidence),
-            flag.says().unwrap_or_else(|| match flag.kind {
-                FlagKind::Tamper => "a boot check found altered hardware or an altered record".to_owned(),
-                FlagKind::Clone => "two terminals use this identity".to_owned(),
+            flag.says().unwrap_or_else(|| match flag.raises {
+                Some(FlagKind::Tamper) => {
+                    "a boot check found altered hardware or an altered record".to_owned()
+                }
+                Some(FlagKind::Clone) => "two terminals use this identity".to_owned(),
                 _ => String::new(),
             }),
         ]);

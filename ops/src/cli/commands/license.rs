@@ -29,7 +29,7 @@ use nodes_api::{
     TokenLeft, TransferLicense, endpoints,
 };
 use nodes_client::Api;
-use nodes_client::exit::{REFUSED, coded, is_unsupported, refusal_of, usage};
+use nodes_client::exit::{REFUSED, coded, refusal_of, usage};
 use ops_present::interrupt::Interrupt;
 use ops_present::listing::{Listing, pages};
 use ops_present::output::Column;
@@ -250,9 +250,9 @@ async fn license_of(api: &Api, device: DeviceId) -> Result<LicenseId> {
 }
 
 async fn list(global: &Global, api: &Api, arguments: &ListArguments) -> Result<()> {
-    let mut query = LicenseQuery {
-        // Programs expect a device in each license.
-        include_unassigned: (!global.json).then_some(true),
+    let query = LicenseQuery {
+        // Nodes of 0.5.0 default to `false`.
+        include_unassigned: Some(true),
         state: arguments.state,
         reseller: arguments.reseller.clone(),
         batch: arguments.batch,
@@ -266,15 +266,8 @@ async fn list(global: &Global, api: &Api, arguments: &ListArguments) -> Result<(
         descending: arguments.changed.descending.then_some(true),
         ..Default::default()
     };
-    loop {
-        let listing = Listing::new(global.format(), COLUMNS);
-        match listing.print(api, endpoints::LICENSES.with(&query), arguments.limit, "license").await {
-            Err(error) if is_unsupported(&error) && query.include_unassigned.is_some() => {
-                query.include_unassigned = None
-            }
-            printed => return printed,
-        }
-    }
+    let listing = Listing::new(global.format(), COLUMNS);
+    listing.print(api, endpoints::LICENSES.with(&query), arguments.limit, "license").await
 }
 
 async fn transfer(global: &Global, api: &Api, arguments: TransferArguments) -> Result<()> {

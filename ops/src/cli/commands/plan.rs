@@ -12,7 +12,7 @@ use ops_present::listing::pages;
 use ops_present::output::{Column, table};
 use ops_present::times::{Unit, in_words};
 use ops_present::views::ledger::grace_text;
-use ops_present::views::sales::{check_lease, entitlements_text, heartbeat_millis};
+use ops_present::views::sales::entitlements_text;
 use projector::view::PlanView;
 
 #[derive(Subcommand)]
@@ -73,9 +73,6 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
                 .unwrap_or_default();
             let what =
                 format!("the plan {name} has {grace}the entitlements: {}", entitlements_text(&entitlements));
-            if let Some(seconds) = lease_seconds {
-                check_lease(seconds, heartbeat_millis(&api).await)?;
-            }
             let request =
                 DefinePlan { name, entitlements, lease_seconds, grace_seconds, by: Some(by), reason };
             let done = api.post(endpoints::DEFINE_PLAN, &request).await?;

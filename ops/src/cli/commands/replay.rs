@@ -293,7 +293,7 @@ fn human(report: &ReplayReport) -> String {
 fn human_counts(counts: &Counts) -> String {
     let legitimacy: Vec<_> =
         counts.legitimacy.iter().map(|(state, count)| format!("{count} {state}")).collect();
-    let flags: Vec<_> = counts.named_flags().iter().map(|(rule, count)| format!("{count} {rule}")).collect();
+    let flags: Vec<_> = counts.flags_by_rule.iter().map(|(rule, count)| format!("{count} {rule}")).collect();
     format!(
         "devices     {} ({})\n\
          heartbeats  {}\n\

@@ -245,7 +245,7 @@ fn human_counts(status: &Status) -> String {
     let counts = &status.counts;
     let legitimacy: Vec<_> =
         counts.legitimacy.iter().map(|(state, count)| format!("{count} {state}")).collect();
-    let flags: Vec<_> = counts.named_flags().iter().map(|(rule, count)| format!("{count} {rule}")).collect();
+    let flags: Vec<_> = counts.flags_by_rule.iter().map(|(rule, count)| format!("{count} {rule}")).collect();
     let of_them = if legitimacy.is_empty() { String::new() } else { format!(" ({})", legitimacy.join(", ")) };
     let silent = match status.silent {
         None | Some(0) => String::new(),

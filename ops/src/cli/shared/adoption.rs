@@ -215,7 +215,6 @@ mod tests {
             count: 5,
             licensed: 4,
             subjects,
-            about: Vec::new(),
         };
         let preview = AdoptionPreview {
             devices: 5,

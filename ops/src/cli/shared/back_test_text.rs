@@ -31,10 +31,6 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
     for (rule, compared) in &report.flags_by_rule {
         row(std::mem::take(&mut head), rule.clone(), compared);
     }
-    // Older nodes count only by kind.
-    for (kind, compared) in report.flags.iter().filter(|_| report.flags_by_rule.is_empty()) {
-        row(std::mem::take(&mut head), kind.to_string(), compared);
-    }
     let Reactions { steps, paying, reported, banned, asked, stopped, .. } = &report.reactions;
     let mut head = "devices";
     for (kind, compared) in steps {
@@ -54,7 +50,7 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
             row(std::mem::take(&mut head), what.to_owned(), compared);
         }
     }
-    match report.flags.is_empty() && report.reactions.is_nothing() {
+    match report.flags_by_rule.is_empty() && report.reactions.is_nothing() {
         true => text.push_str("no flags with either the old or the new rules\n"),
         false => text.push_str(&table.to_string()),
     }
@@ -113,8 +109,8 @@ fn human_quiet(scenarios: &[ScenarioHits]) -> String {
 
 /// The highest level that any bucket of this rule reached, such as `4 of 5, source eu.shop-7`.
 pub(crate) fn fullest(hits: &ScenarioHits) -> String {
-    let Tally { most, most_of, .. } = &hits.counted;
-    let whose = most_of.as_ref().map_or_else(String::new, |whose| format!(", {whose}"));
+    let Tally { most, about, .. } = &hits.counted;
+    let whose = about.as_ref().map_or_else(String::new, |whose| format!(", {whose}"));
     // A bucket can exceed its capacity without a flag only if its subject has an open flag.
     let is_known = *most > u64::from(hits.capacity);
     let known = if is_known { "; it already had an open flag" } else { "" };
@@ -138,7 +134,7 @@ fn human_lists(report: &BackTestReport) -> String {
     };
     let BackTestReport { reactions, lost, .. } = report;
     let lost = lost.iter().map(|flag| {
-        format!("- {} on {} at {}, log index {}", flag.name(), flag.subject, flag.at, flag.index)
+        format!("- {} on {} at {}, log index {}", flag.rule_name, flag.subject, flag.at, flag.index)
     });
     list(report.gained_count, report.gained.iter().map(gained))
         + &list(report.lost_count, lost)
@@ -188,7 +184,7 @@ mod tests {
     use projector::view::FlagSubject;
 
     fn hits(scenario: &str, signals: u64, most: u64) -> ScenarioHits {
-        let most_of = (most > 0).then(|| "source eu.shop-7".parse::<FlagSubject>().unwrap());
+        let about = (most > 0).then(|| "source eu.shop-7".parse::<FlagSubject>().unwrap());
         ScenarioHits {
             scenario: scenario.to_owned(),
             status: Status::Stable,
@@ -200,7 +196,7 @@ mod tests {
             licensed: 0,
             first: None,
             last: None,
-            counted: Tally { signals, most, most_of, ..Tally::default() },
+            counted: Tally { signals, most, about, ..Tally::default() },
             memory: Default::default(),
             capacity: 5,
         }

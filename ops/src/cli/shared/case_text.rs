@@ -1,9 +1,8 @@
 //! Formats cases and escalation steps for the commands that print them.
 
-use super::advice_text::advice_text;
 use super::time_text::until_when;
 use events::time::Timestamp;
-use projector::view::advice::Advice;
+use projector::view::advice::{Advice, advice_text};
 use projector::{AskView, CaseStatus, CaseView, EscalationView};
 
 /// A one-line summary of a case for a device's description, followed by how to restore service.

@@ -1,6 +1,5 @@
 //! Formats the state, flags and history of a device, whether they come from a node or from a replayed log.
 
-use super::advice_text::advice_text;
 use super::case_text::{human_case, human_ladder};
 use super::time_text::when;
 use events::ids::Epoch;
@@ -11,6 +10,7 @@ use ops_present::views::sales::{entitlements_text, license_status};
 use ops_present::views::search::{firmware_text, service_text};
 use ops_replay::device_history::ReplayedHistory;
 use projector::view::HolderView;
+use projector::view::advice::advice_text;
 use projector::view::{DeviceHistoryLine, DeviceSummary, Explanation, FlagView, RefusedView, Service};
 
 /// The confirmed epoch. After activation, the first epoch is pending until a heartbeat or a resume confirms it.

@@ -1,7 +1,6 @@
 //! What several commands share. Nothing here imports a command.
 
 pub(super) mod adoption;
-pub(super) mod advice_text;
 pub(super) mod answer;
 pub(super) mod back_test;
 pub(super) mod back_test_text;

@@ -162,11 +162,8 @@ impl Step<'_> {
         let Some(found) = self.state.flags.get(flag) else { return };
         self.changed(Change::FlagNotified {
             flag: found.id,
-            kind: found.kind,
-            rule: found.found.as_ref().map(|found| found.scenario.clone()),
             subject: found.subject.clone(),
-            about: found.about(),
-            rule_name: found.rule_name(),
+            rule_name: found.rule().to_owned(),
             policy: policy.name.clone(),
         });
     }
@@ -186,8 +183,12 @@ impl Step<'_> {
         }
         self.changed(Change::OperationSimulated {
             subject: key.0.clone(),
-            about: Some((&key.0).into()),
-            rule_name: self.state.flags.get(escalation.flag).and_then(|flag| flag.rule_name()),
+            rule_name: self
+                .state
+                .flags
+                .get(escalation.flag)
+                .map(|flag| flag.rule().to_owned())
+                .unwrap_or_default(),
             kind: rung.kind,
             policy: policy.name.clone(),
         });

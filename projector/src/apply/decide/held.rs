@@ -60,12 +60,10 @@ impl Step<'_> {
         if let Some((flag, rung)) = flag.zip(self.state.escalation_step_of(key)) {
             self.changed(Change::OperationHeld {
                 subject: key.0.clone(),
-                about: Some((&key.0).into()),
-                rule_name: flag.rule_name(),
+                rule_name: flag.rule().to_owned(),
                 step: rung.kind,
                 policy: key.1.clone(),
                 flag: flag.id,
-                kind: flag.kind,
             });
         }
     }

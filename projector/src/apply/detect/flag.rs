@@ -151,16 +151,7 @@ impl Step<'_> {
         let (id, subject, evidence) = (flag.id, flag.subject.clone(), flag.evidence.clone());
         let signal = Signal { subject: Some(subject.clone()), ..Signal::new(SignalKind::Flag) };
         self.signal(signal.with(Detail::Flag(kind)));
-        let rule = flag.found.as_ref().map(|found| found.scenario.clone());
-        self.changed(Change::FlagRaised {
-            flag: id,
-            kind,
-            rule,
-            subject,
-            about: flag.about(),
-            rule_name: flag.rule_name(),
-            evidence,
-        });
+        self.changed(Change::FlagRaised { flag: id, subject, rule_name: flag.rule().to_owned(), evidence });
         self.notice(Notice::FlagRaised(Box::new(flag)));
         self.react(at);
         true
@@ -249,8 +240,7 @@ impl Step<'_> {
             Some(Review { index: self.index, stamp: self.now, by: clip(by), reason: clip(reason) });
         let (id, kind, subject) = (flag.id, flag.kind, flag.subject.clone());
         let class = flag.class();
-        let about = flag.about();
-        let rule_name = flag.rule_name();
+        let rule_name = flag.rule().to_owned();
         self.state.buckets.empty(kind, &subject);
         self.empty_scenarios(&class, &subject);
         if let Some(handle) = self.state.handle_of_subject(&subject) {
@@ -270,7 +260,7 @@ impl Step<'_> {
         if by != POLICY {
             self.rule_was_reviewed(at);
         }
-        self.changed(Change::FlagCleared { flag: id, kind, subject, about, rule_name, by: clip(by) });
+        self.changed(Change::FlagCleared { flag: id, subject, rule_name, by: clip(by) });
     }
 
     /// Called when a device has no open flags left. It stays suspect for a day.

@@ -254,14 +254,15 @@ impl WorkingState {
     /// The note of a change, if it needs one.
     pub(crate) fn note_of(&self, change: &Change) -> Option<Note> {
         match change {
-            Change::FlagRaised { flag, rule, subject, .. } => {
-                let class = self.flags.get(*self.index.flags.get(flag)?)?.class();
-                Some(Note::Flagged { class, rule: rule.clone(), subject: subject.clone() })
+            Change::FlagRaised { flag, subject, .. } => {
+                let flag = self.flags.get(*self.index.flags.get(flag)?)?;
+                let rule = flag.found.as_ref().map(|found| found.scenario.clone());
+                Some(Note::Flagged { class: flag.class(), rule, subject: subject.clone() })
             }
             Change::OperationOrdered { device, directive, by_person } => {
                 let cause = if *by_person { None } else { self.cause_of(directive.id) };
                 let because = cause.map(|flag| flag.kind);
-                let rule_name = cause.and_then(Flag::rule_name);
+                let rule_name = cause.map(|flag| flag.rule().to_owned());
                 let (kind, expires) = (directive.kind, directive.expires);
                 let spares_one = self.handle_of(device).is_some_and(|handle| self.is_spared(handle));
                 let device = self.known(device)?;
@@ -279,8 +280,9 @@ impl WorkingState {
             }
             Change::AutomationStopped { .. } if self.breaker.is_tripped() => None,
             Change::AutomationStopped { .. } | Change::PartStopped { .. } => Some(Note::Stopped),
-            Change::FlagNotified { kind, subject, .. } => {
-                Some(Note::Reported { kind: *kind, subject: subject.clone() })
+            Change::FlagNotified { flag, subject, .. } => {
+                let kind = self.flags.get(*self.index.flags.get(flag)?)?.kind;
+                Some(Note::Reported { kind, subject: subject.clone() })
             }
             Change::SourceBanned { source, until } => {
                 let (source, until) = (source.clone(), *until);

@@ -10,7 +10,7 @@ use crate::state::index::Index;
 use crate::state::license::{Code, CodeBatch, CodeStatus, License};
 use crate::state::networks::RecentNetworks;
 use crate::state::row::marks;
-use crate::vocabulary::subject::{FlagSubject, TypedId};
+use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{FleetPart, LicenseState};
 use events::ids::{
     AddressDigest, CodeBatchId, CodeDigest, DeviceId, LotId, RecordDigest, Slot, SourceId, StationId,
@@ -57,9 +57,7 @@ pub struct Tally {
     pub signals: u64,
     /// The highest count that any one bucket reached. `about` is the subject of that bucket.
     pub most: u64,
-    pub most_of: Option<FlagSubject>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub about: Option<TypedId>,
+    pub about: Option<FlagSubject>,
     /// The signals that matched `where`, or lacked a fact that is needed to tell.
     #[serde(default)]
     pub candidates: u64,
@@ -73,8 +71,7 @@ impl Tally {
         self.signals += u64::from(signals);
         if held > self.most {
             self.most = held;
-            self.most_of = Some(group.clone());
-            self.about = Some(group.into());
+            self.about = Some(group.clone());
         }
     }
 }

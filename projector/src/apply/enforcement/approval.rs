@@ -35,8 +35,7 @@ impl Step<'_> {
         self.changed(Change::ApprovalAsked {
             case: CaseNumber::of(at),
             subject: found.subject.clone(),
-            about: found.about(),
-            rule_name: found.rule_name(),
+            rule_name: found.rule().to_owned(),
             kind,
             needed,
             terminals,

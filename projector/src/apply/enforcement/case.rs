@@ -102,10 +102,8 @@ impl Step<'_> {
         self.changed(Change::CaseOpened {
             case: CaseNumber::of(at),
             subject: found.subject.clone(),
-            about: found.about(),
-            rule_name: found.rule_name(),
+            rule_name: found.rule().to_owned(),
             flag: found.id,
-            kind: found.kind,
             step,
             until,
             terminals,
@@ -119,8 +117,7 @@ impl Step<'_> {
         let ended = Change::CaseEnded {
             case: CaseNumber::of(at),
             subject: found.subject.clone(),
-            about: found.about(),
-            rule_name: found.rule_name(),
+            rule_name: found.rule().to_owned(),
         };
         let now = self.now;
         if let Some(case) = self.state.cases.get_mut(at).filter(|case| case.is_open()) {
@@ -221,8 +218,7 @@ impl Step<'_> {
         self.changed(Change::CaseDecided {
             case: CaseNumber::of(at),
             subject: found.subject.clone(),
-            about: found.about(),
-            rule_name: found.rule_name(),
+            rule_name: found.rule().to_owned(),
             decision,
             by: clip(by),
             reason: clip(reason),

@@ -79,8 +79,8 @@ impl Status {
     }
 }
 
-/// The `kind` of the flags of a rule without `raises`. Released clients know no kind that fits better.
-const DEFAULT_KIND: FlagKind = FlagKind::CodeReuse;
+/// The stored kind of the flags of a rule without `raises`.
+pub(crate) const DEFAULT_KIND: FlagKind = FlagKind::CodeReuse;
 
 /// Fields of a signal, each with the values that it may have.
 pub type Conditions = Vec<(Field, Vec<Value>)>;

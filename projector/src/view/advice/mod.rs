@@ -1,13 +1,16 @@
-//! Why a device is in its state, and what an operator can do about it, as data that each client words itself.
+//! Why a device is in its state, and what an operator can do about it, as data and as text.
 //!
 //! Both sets are open: a client reads a value of a later version as `Other`, and shows the node's sentence instead.
 
+mod action_text;
 mod reason;
-pub mod released;
+mod reason_text;
 #[cfg(feature = "schema")]
 pub mod schema;
 
+pub use action_text::{advice_text, text};
 pub use reason::{ChallengeOutcome, Measure, Reason};
+pub use reason_text::sentence;
 
 use super::explanation::{NextAction, NextActionKind};
 use events::case_number::CaseNumber;

@@ -9,7 +9,7 @@ use crate::state::holder::{Basis, ChallengeResult};
 use crate::state::incidents::RefusalCount;
 use crate::state::row::marks;
 use crate::state::update::{BOOT_CHECK_FAILED, UpdateResult};
-use crate::view::advice::{Advice, ChallengeOutcome, Measure, Reason, released};
+use crate::view::advice::{self, Advice, ChallengeOutcome, Measure, Reason};
 use crate::view::api_types::RolloutDeviceState;
 use crate::view::explanation::{Explanation, HolderView, RefusedView, UnfinishedUpdate, UnusedCode};
 use crate::vocabulary::subject::FlagSubject;
@@ -97,8 +97,8 @@ impl DeviceView<'_> {
             .collect();
         refusals.sort_by_key(|refused| std::cmp::Reverse(refused.last));
         Explanation {
-            sentence: released::sentence(&reasons),
-            next_step: released::next_step(&advice),
+            sentence: advice::sentence(&reasons),
+            next_step: (!advice.is_empty()).then(|| advice::text(&advice)),
             actions: advice.iter().flat_map(Advice::operations).collect(),
             reasons,
             advice,

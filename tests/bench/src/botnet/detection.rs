@@ -49,8 +49,7 @@ impl Detection {
         let mut flags = pages::all::<FlagPage>(api, "/v1/flags").await?;
         flags.sort_by_key(|flag| flag.raised);
         for flag in flags.iter().filter(|flag| !flag.reports_only()) {
-            let rule =
-                flag.found.as_ref().map_or_else(|| flag.kind.to_string(), |found| found.scenario.clone());
+            let rule = flag.rule_name.clone();
             let devices = devices_of(flag);
             // Before the attack, a zombie behaves like any other terminal.
             if flag.raised_at < attack_began || devices.is_empty() || !devices.is_subset(zombies) {

@@ -1,6 +1,7 @@
 //! The license commands that help lists.
 
 use super::*;
+use ops_present::times::{DAY_MILLIS, now};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothing() {

@@ -56,7 +56,7 @@ async fn real_layouts_import_once_with_the_documented_commands() {
     let unassigned = business.licenses_of("8").await[0]["license"].take();
     let lists = ["license list", "license list --json"]
         .map(|line| business.run(line).stdout.contains(unassigned.as_str().unwrap()));
-    assert_eq!(lists, [true, false]);
+    assert_eq!(lists, [true, true]);
     let shared = |end| {
         format!(
             "customer,plan,ends,device,reference\nK-0,basic,{end},BOX-1,old\ncus_1,basic,2040-07-25,box-1,sub_1\n"

@@ -63,8 +63,8 @@ async fn a_damaged_database_is_reported_while_rules_and_searches_use_its_last_ve
     }
     let flags = get(&world, "/v1/flags").await;
     assert_eq!(
-        Vec::from_iter(flags["flags"].as_array().unwrap().iter().map(|flag| &flag["subject"]["reseller"])),
-        ["(country) FR"]
+        Vec::from_iter(flags["flags"].as_array().unwrap().iter().map(|flag| &flag["about"])),
+        [&json!({ "type": "country", "id": "FR" })]
     );
     let by_address = get(&world, "/v1/search?words=127.0.3.200").await;
     assert_eq!(by_address["found"][0]["device"]["device"], world.terminal(0).device.to_string());

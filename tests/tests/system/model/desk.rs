@@ -99,7 +99,7 @@ impl World<'_> {
             Restrict(days) => {
                 self.command(terminal, "restrict", (days > 0).then_some(days * 86_400))?;
                 // While a decided clone flag is open, the command affects only the copies.
-                let flags = self.get(&format!("/v1/flags?device={device}&kind=clone&open=true"));
+                let flags = self.get(&format!("/v1/flags?device={device}&rule=clone&open=true"));
                 if items(&flags["flags"]).next().is_none() {
                     self.books.devices[terminal].restricted_until =
                         if days > 0 { now + days * DAY } else { NEVER };

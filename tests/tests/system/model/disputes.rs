@@ -214,7 +214,9 @@ impl World<'_> {
         self.flags_since(owner, began)?;
         let terminals = self.get(&self.device_path(owner, ""))["explanation"]["holders"].take();
         let device = self.get(&self.device_path(owner, ""));
-        for case in items(&device["cases"]).filter(|it| it["kind"] == "clone" && it["standing"] != "ended") {
+        for case in
+            items(&device["cases"]).filter(|it| it["rule_name"] == "clone" && it["standing"] != "ended")
+        {
             let shown = self.get(&format!("/v1/cases/{}", text(&case["case"])))["terminals"].take();
             Law::AllAgree.check(items(&shown).eq(items(&terminals)), || format!("the case shows {shown}"))?;
         }

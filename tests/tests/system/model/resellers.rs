@@ -93,7 +93,7 @@ const PROBES: &[(&str, &str, &str)] = &[
     ("/v2/licenses", "", ""), ("/v2/licenses", "?customer=CUSTOMER&limit=1", ""), ("/v2/licenses", "?reference=ORDER", ""),
     ("/v2/licenses", "?device=DEVICE", ""), ("/v2/licenses", "?device=LABEL", ""), ("/v2/licenses", "?payment=INVOICE", ""),
     ("/v2/licenses", "?reseller=RESELLER", ""), ("/v2/licenses", "?one_per_customer=true", ""), ("/v2/licenses/{id}", "LICENSE", ""),
-    ("/v1/codes", "", r#"{"reseller": "RESELLER", "count": 1, "plan": {"name": "basic", "entitlements": [], "term_seconds": 9, "lease_seconds": 9}}"#),
+    ("/v1/codes", "", r#"{"reseller": "RESELLER", "count": 1, "plan": {"name": "basic", "entitlements": [], "term_seconds": 9, "lease_seconds": 259200}}"#),
     ("/v1/codes/find", "", r#"{"code": "CARD"}"#),
     ("/v1/codes/void", "", r#"{"code": "CARD"}"#),
     ("/v1/codes/void-many", "", r#"{"codes": [{"code": "CARD", "reason": "r"}]}"#),

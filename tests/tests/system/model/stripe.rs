@@ -58,8 +58,3 @@ fn each_situation_gets_the_service_that_was_paid_for() {
 fn a_year_of_changes_gives_the_right_service_on_each_day_in_any_order_of_events() {
     run("year.py");
 }
-
-#[test]
-fn switching_from_the_released_handler_changes_no_license_that_was_right() {
-    run("switch.py");
-}

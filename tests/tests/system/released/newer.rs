@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// What a newer node might say in place of a known kind: of flags, subjects, operations, settlements and states.
 const RENAMED: [(&str, &str); 7] = [
     ("\"rollback\"", "\"ghost\""),
-    ("\"subject\":{\"lot\"", "\"subject\":{\"modem\""),
+    ("\"type\":\"lot\"", "\"type\":\"modem\""),
     ("\"challenge\"", "\"quarantine\""),
     ("\"settlement\":\"refused\"", "\"settlement\":\"postponed\""),
     ("\"restricted\",", "\"pawned\","),
@@ -58,7 +58,7 @@ async fn unknown_kinds_from_a_newer_node_are_shown_by_name_alongside_known_ones(
         items[0][field].as_str().unwrap().to_owned()
     };
     let (flag, flagged) =
-        (first("flag list --kind rollback", "id"), first("device list --flag rollback", "device"));
+        (first("flag list --rule rollback", "id"), first("device list --rule rollback", "device"));
     let restricted = first("device list --legitimacy restricted", "device");
     for (line, names) in [
         ("flag list --all".to_owned(), &["ghost", "modem", &flag, "clone"][..]),

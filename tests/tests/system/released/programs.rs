@@ -1,6 +1,6 @@
 //! Tests released programs with current ones. `MUSTER_RELEASED` names their folder; `./ops/test released` runs them.
 
-use super::{recorded, release_named, text_of};
+use super::text_of;
 use crate::support::ran;
 use events::ids::{GATE, NodeId};
 use nodes_api::Status;
@@ -202,7 +202,11 @@ impl Cluster {
             assert!(!was.is_empty() && was.lines().count() == is.lines().count(), "{table}");
             for (was, is) in was.lines().zip(is.lines()) {
                 let [was, is] = [was, is].map(|row| serde_json::from_str::<Value>(row).unwrap());
-                for (field, value) in was.as_object().unwrap().iter().filter(|(field, _)| *field != "data") {
+                // `rule_name` and `about` have replaced two columns of flags.
+                let skipped: &[_] = if table == "flags" { &["kind", "subject"] } else { &["data"] };
+                for (field, value) in
+                    was.as_object().unwrap().iter().filter(|(field, _)| !skipped.contains(&field.as_str()))
+                {
                     assert_eq!(is[field], *value, "{table}, `{field}` of {is}");
                 }
             }
@@ -343,9 +347,9 @@ async fn clients_are_served(nodes: &Programs, clients: &Programs) {
 
 #[tokio::test]
 #[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
-async fn released_clients_work_with_todays_cluster() {
+async fn released_agents_work_with_todays_cluster() {
     let released = released().expect("MUSTER_RELEASED is set");
-    clients_are_served(&tests::programs(), &released).await;
+    clients_are_served(&tests::programs(), &Programs { agent: released.agent, ..tests::programs() }).await;
 }
 
 #[tokio::test]
@@ -353,28 +357,6 @@ async fn released_clients_work_with_todays_cluster() {
 async fn todays_clients_work_with_a_released_cluster() {
     let released = released().expect("MUSTER_RELEASED is set");
     clients_are_served(&released, &tests::programs()).await;
-}
-
-#[tokio::test]
-#[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
-async fn the_released_command_line_keeps_the_service_rules_when_it_changes_others() {
-    let released = released().expect("MUSTER_RELEASED is set");
-    let cluster = Cluster::start(&tests::programs()).await;
-    let service_rules = |cluster: &Cluster| {
-        let text = cluster.run(&tests::muster(), "scenario show");
-        let set = projector::scenario::ScenarioSet::read(&text).unwrap();
-        set.iter().filter(|one| one.needs_level_12()).cloned().collect::<Vec<_>>()
-    };
-    let before = service_rules(&cluster);
-    assert!(!before.is_empty());
-    cluster.run(&released.muster, "scenario remove replay --yes --reason test");
-    assert!(service_rules(&cluster) == before);
-
-    // A release adopts its own version of each rule that it ships.
-    let shipped = service_rules(&Cluster::start(&released).await);
-    let expected = before.iter().map(|rule| shipped.iter().find(|own| own.name == rule.name).unwrap_or(rule));
-    cluster.run(&released.muster, "scenario adopt --shipped --yes --reason test");
-    assert!(service_rules(&cluster).iter().eq(expected));
 }
 
 /// One cell of these programs' row in the table of releases.
@@ -386,18 +368,7 @@ fn release_table_cell(released: &Programs, column: usize) -> String {
     row.split('|').nth(column).unwrap().trim_matches([' ', '`']).to_owned()
 }
 
-fn recording_of(released: &Programs) -> PathBuf {
-    release_named(&release_table_cell(released, 2))
-}
-
 /// The highest feature level of these programs.
 pub(crate) fn level_of(released: &Programs) -> u16 {
     release_table_cell(released, 4).parse().unwrap()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs MUSTER_RELEASED: ./ops/test released"]
-async fn the_released_command_line_gets_its_recorded_answers_from_todays_node() {
-    let released = released().expect("MUSTER_RELEASED is set");
-    recorded::play_session(&recording_of(&released), released.muster.parent().unwrap()).await;
 }

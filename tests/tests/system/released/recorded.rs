@@ -63,12 +63,12 @@ fn differences(at: &str, was: &Value, is: &Value) -> Vec<String> {
     }
 }
 
-/// Runs the recorded commands with the programs in this directory, against the current version's node.
-pub(super) async fn play_session(release: &Path, programs: &Path) {
+/// Runs the recorded commands with today's programs.
+async fn play_session(release: &Path) {
     let (stored, mut found) = (RestartedNode::start(release).await, Vec::new());
     for was in lines_of::<RecordedCommand>(release.join("session.jsonl")) {
         let (at, arguments) = (was.words.join(" "), [&was.words[1..], &["--json".to_owned()]].concat());
-        let ran = stored.run(&programs.join(&was.words[0]), &arguments, &was.stdin);
+        let ran = stored.run(&tests::muster().with_file_name(&was.words[0]), &arguments, &was.stdin);
         match ran.code == was.exit_code {
             true => found.extend(differences(&format!("{at}: "), &was.answer, &parsed(&ran.stdout))),
             false => found.push(format!("{at}: ended with {}: {}{}", ran.code, ran.stdout, ran.stderr)),
@@ -82,7 +82,7 @@ pub(super) async fn play_session(release: &Path, programs: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 async fn scripts_of_a_release_get_the_same_exit_codes_and_answers_from_its_files() {
     for release in releases_with("session.jsonl") {
-        play_session(&release, tests::muster().parent().unwrap()).await;
+        play_session(&release).await;
     }
 }
 
@@ -160,23 +160,28 @@ async fn clients_of_a_release_get_the_same_answers_webhooks_and_metrics() {
     }
 }
 
-/// The requests are those of `operation list` and `flag list --all` in the source of that release.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cli_of_be4b88a_gets_all_flags_and_operations_and_other_clients_the_closed_ones() {
-    let stored = RestartedNode::start(&release_named("8917827")).await;
-    let items = async |list: &str, request: reqwest::RequestBuilder| {
-        request.send().await.unwrap().json::<Value>().await.unwrap()[list].as_array().unwrap().len()
+async fn a_request_without_a_user_agent_gets_the_same_answer_as_any_other() {
+    let stored = RestartedNode::start(&release_named("ed230a70")).await;
+    let get = async |path: &str| {
+        let answer = async |request: reqwest::RequestBuilder| {
+            request.send().await.unwrap().error_for_status().unwrap().json::<Value>().await.unwrap()
+        };
+        let with_header = stored.request("GET", path).header("user-agent", platform::USER_AGENT);
+        (answer(stored.request("GET", path)).await, answer(with_header).await)
     };
-    for (list, limit) in [("operations", 500), ("flags", 1000)] {
-        let get = |query: &str| stored.request("GET", &format!("/v1/{list}?limit={limit}{query}"));
-        let (all, open) = (items(list, get("")).await, items(list, get("&open=true")).await);
+    for list in ["operations", "flags"] {
+        let count = async |query: &str| {
+            let (without, with) = get(&format!("/v1/{list}?limit=500{query}")).await;
+            assert_eq!(without[list], with[list], "{list}{query}");
+            without[list].as_array().unwrap().len()
+        };
+        let (all, open) = (count("").await, count("&open=true").await);
         assert!(0 < open && open < all, "{list}: {open} of {all}");
-        assert_eq!(items(list, get("&open=false")).await, all, "{list}");
-        assert_eq!(
-            items(list, get("&open=false").header("user-agent", "curl/8")).await,
-            all - open,
-            "{list}"
-        );
+        assert_eq!(count("&open=false").await, all - open, "{list}");
     }
+    let (without, with) = get("/v1/scenarios").await;
+    assert_eq!(without["adopted"], with["adopted"]);
+    assert!(without["adopted"]["text"].as_str().unwrap().contains("service_rate_limited"));
     stored.stop().await;
 }

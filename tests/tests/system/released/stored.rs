@@ -35,8 +35,6 @@ pub(super) struct RestartedNode {
     /// It sends no `User-Agent`.
     http: reqwest::Client,
     node: Node,
-    /// How many seconds the node's clock is behind.
-    lag: u64,
 }
 
 /// Git does not store these file modes, and the node rejects secrets that other users can read.
@@ -106,7 +104,6 @@ impl RestartedNode {
             receiver: free[3],
             http: http.build().unwrap(),
             dir,
-            lag: SystemClock::new().now().millis_since(time) / 1_000,
             node,
         }
     }
@@ -134,13 +131,6 @@ impl RestartedNode {
         let mut command = Command::new(program);
         command.args(arguments.iter().map(AsRef::as_ref)).current_dir(self.dir.path()).env_clear();
         command.envs([("MUSTER_CONTEXT", "cluster/context.json"), ("USER", "kim")]);
-        // A released command line derives dates from its own clock. Today's must work with any clock.
-        if let Some(library) = crate::recovery::site::faketime()
-            .filter(|_| !program.starts_with(tests::muster().parent().unwrap()))
-        {
-            command.env("LD_PRELOAD", library).env("FAKETIME", format!("-{}", self.lag));
-            command.envs([("DONT_FAKE_MONOTONIC", "1"), ("NO_FAKE_STAT", "1")]);
-        }
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         child.stdin.take().unwrap().write_all(stdin.as_bytes()).unwrap();

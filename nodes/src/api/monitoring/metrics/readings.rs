@@ -171,10 +171,6 @@ fn projector(deps: &ApiDeps, counted: &FleetCounts, page: &mut Page) {
     page.gauge("secrets_without_key", help, counted.lacking.iter().map(|one| one.secrets).sum::<u64>());
     let licenses = counts.licenses.iter().map(|(key, count)| (format!("{key:?}").to_lowercase(), *count));
     page.gauges("licenses", "Licenses by state", "state", licenses);
-    let flags = counts.flags.iter().map(|(key, count)| (key.to_string(), *count));
-    let help = "Deprecated: use `muster_flags_open_by_rule`. Open flags by kind, where `code_reuse` includes all \
-        rules without `raises`";
-    page.gauges("flags_open", help, "kind", flags);
     let help =
         "Open flags of each active rule and protocol check; `(removed)` counts those of all other rules";
     page.gauges(

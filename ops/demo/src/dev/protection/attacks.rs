@@ -242,7 +242,7 @@ impl Protection<'_> {
         let copies = terminals.iter().map(|terminal| terminal.copy_at(SIMULATOR_ADDRESS));
         let mut copies = self.start_group("simulator", copies, &Behavior::Play);
         let is_on_address = |flag: &FlagView| {
-            flag.kind == FlagKind::Simulator && matches!(flag.subject, FlagSubject::Address(_))
+            flag.raises == Some(FlagKind::Simulator) && matches!(flag.subject, FlagSubject::Address(_))
         };
         let address_flagged = self.until_flagged(is_on_address).await?;
         let copies_refused = copies.until_locked_out(SUPERSEDED).await?;
@@ -324,7 +324,7 @@ impl Protection<'_> {
 }
 
 fn is_on(flag: &FlagView, kind: FlagKind, device: DeviceId) -> bool {
-    flag.kind == kind && flag.subject == FlagSubject::Device(device)
+    flag.raises == Some(kind) && flag.subject == FlagSubject::Device(device)
 }
 
 /// The agent may briefly refuse to provide its token, so errors are retried.

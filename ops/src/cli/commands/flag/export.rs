@@ -12,10 +12,10 @@ use nodes_api::{FlagPage, FlagQuery, endpoints};
 use nodes_client::Api;
 use nodes_client::unknown_kinds::read_known;
 use ops_present::moment::Moment;
-use ops_present::ocsf::{FindingEvent, detection_findings, findings_of_unknown_kind};
+use ops_present::ocsf::{FindingEvent, detection_findings};
 use ops_present::output::line;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// Flags per request.
 const FLAGS_AT_ONCE: usize = 1_000;
@@ -66,10 +66,13 @@ async fn told(api: &Api, cluster: ClusterId, query: &FlagQuery) -> Result<Vec<Fi
         through = page.through.map_or(through, |index| index.min(through));
         for flag in &page.flags {
             let right = page.right.get(&flag.id).copied();
-            told.extend(match unknown.get(&flag.id.to_string()) {
-                None => detection_findings(cluster, flag, right),
-                Some(kind) => findings_of_unknown_kind(cluster, flag, right, kind),
-            });
+            let mut findings = detection_findings(cluster, flag, right);
+            if unknown.contains(&flag.id.to_string()) && !flag.reports_only() {
+                for FindingEvent { finding, .. } in &mut findings {
+                    (finding["severity_id"], finding["severity"]) = (0.into(), "Unknown".into());
+                }
+            }
+            told.extend(findings);
         }
         after = page.next;
         ops_present::listing::pages::warn(page.warning.as_deref());
@@ -83,13 +86,13 @@ async fn told(api: &Api, cluster: ClusterId, query: &FlagQuery) -> Result<Vec<Fi
     Ok(told)
 }
 
-/// Replaces each flag kind that this version does not know with a known one, and returns the original kinds by flag ID.
+/// Removes each `raises` that this version does not know, and returns the IDs of those flags.
 /// These flags must not be skipped, because the next run continues after them.
-fn take_unknown_kinds(page: &mut Value) -> BTreeMap<String, String> {
+fn take_unknown_kinds(page: &mut Value) -> BTreeSet<String> {
     let take = |flag: &mut Value| {
-        let kind = flag["kind"].as_str().filter(|kind| kind.parse::<FlagKind>().is_err())?.to_owned();
-        flag["kind"] = FlagKind::Silence.as_str().into();
-        Some((flag["id"].as_str()?.to_owned(), kind))
+        flag["raises"].as_str().filter(|kind| kind.parse::<FlagKind>().is_err())?;
+        flag["raises"] = Value::Null;
+        Some(flag["id"].as_str()?.to_owned())
     };
     page.get_mut("flags").and_then(Value::as_array_mut).into_iter().flatten().filter_map(take).collect()
 }

@@ -17,7 +17,7 @@ use projector::view::MonthReport;
 
 /// Summarize detections, automated responses and operator commands
 ///
-/// The report is meant for a shift handover. For each kind of attack, it shows the devices, what most of them have in
+/// The report is meant for a shift handover. For each rule, it shows the devices, what most of them have in
 /// common, what muster did, and what still needs an operator. Older flags are included if they have a pending step or
 /// were acted on during the period.
 ///
@@ -44,20 +44,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: &ReportArguments)
             api.get_whole(endpoints::MONTH_REPORT.with(&ReportQuery { month: Some(month.clone()) })).await?;
         return global.show(&report, month_in_words);
     }
-    let by_rule = read(api, arguments.since, true).await?;
-    if !global.json {
-        return global.print(&by_rule, in_words);
-    }
-    let by_kind = read(api, arguments.since, false).await?;
-    global.print(&JsonReport { by_kind, found_by_rule: by_rule.found }, |_| String::new())
-}
-
-/// Released programs expect one summary for each kind in `found`.
-#[derive(serde::Serialize)]
-struct JsonReport {
-    #[serde(flatten)]
-    by_kind: Report,
-    found_by_rule: Vec<FindingSummary>,
+    global.print(&read(api, arguments.since).await?, in_words)
 }
 
 fn month_in_words(report: &MonthReport) -> String {
@@ -94,7 +81,7 @@ fn in_words(report: &Report) -> String {
         say("found", "nothing".to_owned());
     }
     for found in found {
-        say("found", of_kind(found));
+        say("found", of_rule(found));
         if found.earlier > 0 {
             let flags = counted(found.earlier, "flag");
             say(
@@ -128,12 +115,12 @@ fn in_words(report: &Report) -> String {
     text
 }
 
-fn of_kind(found: &FindingSummary) -> String {
-    let FindingSummary { rules, findings, open, first, last, devices, .. } = found;
+fn of_rule(found: &FindingSummary) -> String {
+    let FindingSummary { rule_name, findings, open, first, last, devices, .. } = found;
     let findings = counted(*findings, "flag");
     let on = if *devices == 0 { String::new() } else { format!(" on {}", counted(*devices, "device")) };
     let when = if first == last { format!("{first}") } else { format!("{first} to {last}") };
-    format!("{}: {findings}{on}, {when}; {} open", ops_present::output::joined(rules, ", "), thousands(*open))
+    format!("{rule_name}: {findings}{on}, {when}; {} open", thousands(*open))
 }
 
 fn one(LatestFinding { flag, subject, says, .. }: &LatestFinding) -> String {

@@ -63,17 +63,8 @@ pub(super) async fn run(global: &Global, arguments: &StatusArguments) -> Result<
     let keyring = read_keyring(&options::keyring_path(global, arguments.keyring.clone())?)?;
     let cluster = ClusterState::ask(global, &keyring).await;
     cluster.trust.iter().for_each(warn_of_lost_bundle);
-    let rows =
-        |lists: &[KeyList]| Vec::from_iter(lists.iter().flat_map(|list| cluster.rows(&keyring, *list)));
-    // Scripts for earlier releases know three purposes, so the JSON has the others only once they are in use.
-    let is_rotated = |list: KeyList| !KeyList::WRAPPING.contains(&list) && keyring.key_numbers(list).0 != [1];
-    let has_bundle = cluster.trust.as_ref().is_some_and(|trust| trust.bundle.is_some());
-    let in_json: &[_] = if has_bundle || KeyList::ALL.into_iter().any(is_rotated) {
-        &KeyList::ALL
-    } else {
-        &KeyList::WRAPPING
-    };
-    global.print(&rows(in_json), |_| {
+    let rows = Vec::from_iter(KeyList::ALL.into_iter().flat_map(|list| cluster.rows(&keyring, list)));
+    global.print(&rows, |_| {
         let columns: &[Column<KeyStatus>] = &[
             ("purpose", |key| key.purpose.to_owned()),
             ("key", |key| key.key.to_string()),
@@ -83,7 +74,7 @@ pub(super) async fn run(global: &Global, arguments: &StatusArguments) -> Result<
             ("stolen", |key| or_dash(key.stolen.then_some("yes"))),
         ];
         let terminals = cluster.trust.as_ref().map(|trust| terminal_table(trust, &keyring));
-        let tables = [Some(table(&rows(&KeyList::ALL), columns)), cluster.node_table(&keyring), terminals];
+        let tables = [Some(table(&rows, columns)), cluster.node_table(&keyring), terminals];
         joined(tables.into_iter().flatten(), "\n")
     })
 }

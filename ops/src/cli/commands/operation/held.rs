@@ -5,7 +5,6 @@ use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
 use events::ids::FlagId;
-use events::vocabulary::shared::FlagKind;
 use nodes_api::{DropHeld, HeldQuery, HeldStepsAnswer, ReleaseHeld, endpoints};
 use nodes_client::exit::usage;
 use ops_present::listing::{Listing, pages};
@@ -20,9 +19,6 @@ pub(crate) struct FilterArguments {
     /// Only steps of this policy
     #[arg(long, value_name = "NAME")]
     policy: Option<String>,
-    /// Only steps caused by flags of this kind; superseded by --rule
-    #[arg(long, hide = true, value_name = "KIND")]
-    kind: Option<FlagKind>,
     /// Only steps caused by flags of this rule, such as clone
     #[arg(long = "rule", alias = "scenario", value_name = "NAME")]
     scenario: Option<String>,
@@ -40,12 +36,12 @@ pub(crate) struct HeldArguments {
 #[derive(Args)]
 pub(crate) struct AnswerHeldArguments {
     /// Flags (fla_…) whose steps to select. Alternatively, use --policy, --rule or --all
-    #[arg(value_name = "FLAG", conflicts_with_all = ["policy", "kind", "scenario", "all"])]
+    #[arg(value_name = "FLAG", conflicts_with_all = ["policy", "scenario", "all"])]
     pub(crate) flags: Vec<FlagId>,
     #[command(flatten)]
     pub(crate) filter: FilterArguments,
     /// Select all steps that are currently held
-    #[arg(long, conflicts_with_all = ["policy", "kind", "scenario"])]
+    #[arg(long, conflicts_with_all = ["policy", "scenario"])]
     pub(crate) all: bool,
     #[command(flatten)]
     pub(crate) consent: Consent,
@@ -55,12 +51,7 @@ pub(crate) struct AnswerHeldArguments {
 
 impl FilterArguments {
     fn query(&self) -> HeldQuery {
-        HeldQuery {
-            policy: self.policy.clone(),
-            kind: self.kind,
-            scenario: self.scenario.clone(),
-            ..Default::default()
-        }
+        HeldQuery { policy: self.policy.clone(), rule: self.scenario.clone(), ..Default::default() }
     }
 }
 
@@ -119,7 +110,7 @@ pub(crate) async fn answer(
 const COLUMNS: &[Column<HeldStep>] = &[
     ("flag", |held| held.flag.to_string()),
     ("raised", |held| held.found_at.to_string()),
-    ("rule", |held| held.flag_name().to_owned()),
+    ("rule", |held| held.rule_name.clone()),
     ("subject", |held| held.subject.to_string()),
     ("step", |held| held.step.to_string()),
     ("policy", |held| held.policy.clone()),

@@ -63,18 +63,4 @@ impl ScenarioSet {
     pub fn needs_level_11(&self) -> bool {
         self.iter().any(|one| *one != one.for_level_10())
     }
-
-    /// Completes a set that a level 10 reader sent back. Each scenario that the reader did not change keeps its version
-    /// in force.
-    #[must_use]
-    pub fn completed_from(mut self, in_force: &ScenarioSet) -> ScenarioSet {
-        for whole in in_force.iter() {
-            if let Some(sent) =
-                self.scenarios.get_mut(&whole.name).filter(|sent| **sent == whole.for_level_10())
-            {
-                *sent = whole.clone();
-            }
-        }
-        self
-    }
 }

@@ -6,17 +6,6 @@ use crate::rules::scenario::limits::{CAPACITY_MAX, LEAK_MILLIS_MIN, RELEASED_SCE
 use crate::rules::scenario::{Scenario, ScenarioSet, Status};
 use crate::rules::signal::{Field, LicenseChangeKind, SignalKind, Value};
 
-impl Field {
-    /// Whether a reader of this level can parse its name.
-    pub(crate) fn is_known_at(self, level: u16) -> bool {
-        let has_it = |signal: &SignalKind| match level < features::BUSINESS_RULES {
-            true => signal.own_fields().contains(&self),
-            false => signal.has(self),
-        };
-        SignalKind::ALL.iter().filter(|signal| signal.is_known_at(level)).any(has_it)
-    }
-}
-
 impl Scenario {
     /// Whether it uses a signal of authorizers.
     #[must_use]
@@ -103,41 +92,5 @@ impl ScenarioSet {
     #[must_use]
     pub fn needs_level_12(&self) -> bool {
         self.iter().any(Scenario::needs_level_12)
-    }
-
-    /// The name of a placeholder that an older reader changed. Adopting it would switch the real scenario off.
-    #[must_use]
-    pub fn edited_placeholder<'a>(&self, in_force: &'a ScenarioSet, level: u16) -> Option<&'a str> {
-        let is_edited = |whole: &Scenario| {
-            self.get(&whole.name)
-                .is_some_and(|sent| !sent.is_newer_than(level) && *sent != whole.for_level(level))
-        };
-        in_force.iter().find(|one| one.is_newer_than(level) && is_edited(one)).map(|one| one.name.as_str())
-    }
-
-    /// Completes a set that an older reader sent, by replacing unchanged placeholders with their scenarios. If the set
-    /// has no placeholder at all, the reader is adopting files that cannot contain newer scenarios, so all of those
-    /// scenarios are kept. Returns the names of the scenarios that were kept for this reason.
-    pub fn restore_newer(&mut self, in_force: &ScenarioSet, level: u16) -> Vec<String> {
-        let newer = || in_force.iter().filter(|one| one.is_newer_than(level));
-        let has_placeholders = newer().any(|one| self.get(&one.name).is_some());
-        let mut kept = Vec::new();
-        for whole in newer() {
-            let restores = match self.get(&whole.name) {
-                Some(sent) => *sent == whole.for_level(level),
-                None => !has_placeholders || in_force.is_hidden(whole, level),
-            };
-            if restores && self.scenarios.insert(whole.name.clone(), whole.clone()).is_none() {
-                kept.push(whole.name.clone());
-            }
-        }
-        // The reader never saw the titles, so it did not remove them.
-        for whole in in_force.iter().filter(|_| level < features::RULE_TITLES) {
-            if let Some(sent) = self.scenarios.get_mut(&whole.name) {
-                sent.title.clone_from(&whole.title);
-                sent.summary.clone_from(&whole.summary);
-            }
-        }
-        kept
     }
 }

@@ -1,17 +1,23 @@
-//! Words the cluster's advice for the command line, with commands to copy.
+//! Words advice for the API and the command line, with commands to copy.
 
+use super::Advice;
 use events::ids::LicenseId;
-use projector::view::advice::Advice;
 
 const ENTER_CODE: &str = "ask the customer to enter the activation code at the terminal";
 const BOOT_CHECK: &str = "run `muster-agent boot-check` on the terminal";
 
-/// The advice as text, or else the node's own sentence: an older node sends no advice, and a newer one may send an
-/// action that this version does not know.
+/// The advice as text; empty if there is none.
+#[must_use]
+pub fn text(advice: &[Advice]) -> String {
+    Vec::from_iter(advice.iter().map(action_text)).join("; ")
+}
+
+/// For clients: the advice as text, or else the node's own sentence, because a newer node may send an action that this
+/// version does not know.
 #[must_use]
 pub fn advice_text(advice: &[Advice], node_sentence: &str) -> String {
     match Advice::is_known(advice) {
-        true => Vec::from_iter(advice.iter().map(action_text)).join("; "),
+        true => text(advice),
         false => node_sentence.to_owned(),
     }
 }
