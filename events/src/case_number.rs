@@ -200,7 +200,7 @@ mod tests {
             assert_eq!(written.parse(), Ok(number), "{written:?}");
         }
         for none in ["", "-", "7", "case 7", "dev_0123", "99999999999999"] {
-            assert!(matches!(none.parse::<CaseNumber>(), Err(CaseNumberError::Form(_))), "{none:?}");
+            std::assert_matches!(none.parse::<CaseNumber>(), Err(CaseNumberError::Form(_)), "{none:?}");
         }
         assert!(CaseNumberError::Form(String::new()).to_string().contains(&number.to_string()), "it exists");
     }

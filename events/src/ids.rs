@@ -409,12 +409,12 @@ mod tests {
 
     #[test]
     fn a_wrong_id_says_what_was_expected() {
-        assert!(matches!("lic_00".parse::<DeviceId>(), Err(IdError::Prefix { .. })));
-        assert!(matches!("dev_00".parse::<DeviceId>(), Err(IdError::Length { expected: 26, got: 2, .. })));
-        assert!(matches!(
+        std::assert_matches!("lic_00".parse::<DeviceId>(), Err(IdError::Prefix { .. }));
+        std::assert_matches!("dev_00".parse::<DeviceId>(), Err(IdError::Length { expected: 26, got: 2, .. }));
+        std::assert_matches!(
             "dev_uuuuuuuuuuuuuuuuuuuuuuuuuu".parse::<DeviceId>(),
             Err(IdError::Alphabet { .. })
-        ));
+        );
         assert!("Shop 7".parse::<SourceName>().is_err());
         assert_eq!("shop-7".parse::<SourceName>().unwrap().as_str(), "shop-7");
     }

@@ -109,7 +109,7 @@ pub const USAGE_WINDOW_SECONDS_MAX: u32 = 300;
 /// The longest lifetime of an access token, in seconds.
 pub const ACCESS_TOKEN_SECONDS_MAX: u64 = 3_600;
 /// The text of all detection rules in force, in bytes.
-pub const SCENARIOS_BYTES_MAX: usize = 48 * 1024;
+pub const RULES_BYTES_MAX: usize = 48 * 1024;
 /// Simultaneous exceptions from detection rules.
 pub const ALLOWANCES_MAX: usize = 1_024;
 /// The length of a node's rejection summary window, in milliseconds.
@@ -133,7 +133,7 @@ const _: () = {
     assert!(CODES_PER_EVENT_MAX * 16 < EVENT_BYTES_MAX);
     assert!(LABELS_PER_EVENT_MAX * (16 + 8 + 4 * NAMING_CHARS_MAX) < EVENT_BYTES_MAX);
     assert!(MESSAGE_BYTES_MAX < EVENT_BYTES_MAX);
-    assert!(SCENARIOS_BYTES_MAX < EVENT_BYTES_MAX);
+    assert!(RULES_BYTES_MAX < EVENT_BYTES_MAX);
     assert!(LICENSE_TOKEN_BYTES_MAX < MESSAGE_BYTES_MAX);
     // Lengths that the formats encode in one or two bytes.
     assert!(SKU_BYTES_MAX <= u8::MAX as usize && COMPONENT_VALUE_BYTES_MAX <= u16::MAX as usize);

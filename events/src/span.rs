@@ -276,7 +276,7 @@ mod tests {
         let refused = read("30M").unwrap_err().to_string();
         assert_eq!(refused, "`30M` is ambiguous; write 30min for minutes, or 30months");
         for text in ["30 M", "1H30M", "1M 2d", "1y6m", "6m15d", "1 30m"] {
-            assert!(matches!(read(text), Err(SpanError::Ambiguous { .. })), "{text}");
+            std::assert_matches!(read(text), Err(SpanError::Ambiguous { .. }), "{text}");
         }
         assert!(seconds_of("12m", Unit::Days).unwrap_err().contains("12min for minutes, or 12months"));
     }

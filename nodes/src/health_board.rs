@@ -12,17 +12,17 @@ pub struct HealthBoard(Mutex<BTreeMap<&'static str, (Finding, Option<Instant>)>>
 
 impl HealthBoard {
     /// Raises a health issue with this cause, or clears it.
-    pub fn set(&self, trouble: &'static HealthIssue, what: Option<String>) {
+    pub fn set(&self, health_issue: &'static HealthIssue, what: Option<String>) {
         let mut raised = self.0.lock();
         match what {
-            Some(what) => raised.insert(trouble.code, (trouble.because(what), None)),
-            None => raised.remove(trouble.code),
+            Some(what) => raised.insert(health_issue.code, (health_issue.because(what), None)),
+            None => raised.remove(health_issue.code),
         };
     }
 
     /// Raises a health issue that has no explicit end. It clears unless it is raised again within `time`.
     pub fn raise_for(&self, finding: Finding, time: Duration) {
-        self.0.lock().insert(finding.trouble.code, (finding, Some(Instant::now() + time)));
+        self.0.lock().insert(finding.health_issue.code, (finding, Some(Instant::now() + time)));
     }
 
     #[must_use]

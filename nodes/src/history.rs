@@ -230,8 +230,8 @@ mod tests {
         let asked = Arc::new(());
         let archive = NodeHistory::new(Arc::new(OsDisk), Vec::new(), keys);
         let nothing = HistoryReader::new(&archive, &asked);
-        assert!(matches!(nothing.read(0, 0, |_| false), Err(HistoryError::Incomplete { missing: 0 })));
+        std::assert_matches!(nothing.read(0, 0, |_| false), Err(HistoryError::Incomplete { missing: 0 }));
         drop(asked);
-        assert!(matches!(nothing.read(0, 0, |_| false), Err(HistoryError::NobodyAsks)));
+        std::assert_matches!(nothing.read(0, 0, |_| false), Err(HistoryError::NobodyAsks));
     }
 }

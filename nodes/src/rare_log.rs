@@ -24,7 +24,7 @@ struct State {
 impl RareLog {
     /// For a fault that persists until an operator fixes it.
     pub(crate) fn once_a_minute() -> Self {
-        RareLog { every: Duration::from_secs(60), ..RareLog::default() }
+        RareLog { every: Duration::from_mins(1), ..RareLog::default() }
     }
 
     /// Whether the line may be logged now; if so, how many were suppressed since the last one.

@@ -28,7 +28,7 @@ pub const FLAG_CONTEXT: u16 = 11;
 pub const CASE_TIMES: u16 = 11;
 /// A policy does not escalate a flag that was last seen long ago.
 pub const STALE_FLAGS: u16 = 11;
-/// Newly adopted scenarios and policies take over the progress of those that they replace.
+/// Newly adopted rules and policies take over the progress of those that they replace.
 pub const RULE_REPLACEMENT: u16 = 11;
 /// The circuit breaker has daily and weekly limits.
 pub const LONG_BREAKER_WINDOWS: u16 = 11;

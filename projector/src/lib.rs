@@ -7,9 +7,9 @@
 //!   view      read models for nodes, the API and commands, with their own types
 //!   history   snapshots, digests, invariants; back-tests of other rules on past events
 //!   apply     the state transition for one committed entry; returns outcomes (replies) and effects (other actions)
-//!               detect/  raises flags from protocol proofs and scenarios      decide/  runs policies
+//!               detect/  raises flags from protocol proofs and rules      decide/  runs policies
 //!   state     the stored state and its index
-//!   rules     parsers and types for scenarios (detection rules), policies and settings
+//!   rules     parsers and types for rules (detection rules), policies and settings
 //!
 //!   features, vocabulary, text, parallel: small utilities that all layers use
 //! ```
@@ -48,7 +48,7 @@ pub use rules::{policy, released, settings, signal};
 pub use state::bans::Ban;
 pub use state::command::{Command, CommandResult};
 pub use state::factory::{Lot, Station};
-pub use state::flag::{Flag, Participant, Review, ScenarioMatch};
+pub use state::flag::{Flag, Participant, Review, RuleMatch};
 pub use state::keys::KeyRotation;
 pub use state::level::{LEVELS as SNAPSHOT_LEVELS, VERSION as SNAPSHOT_VERSION};
 pub use state::observations::Observation;
@@ -73,22 +73,22 @@ pub mod bulk_change {
     pub use crate::state::bulk_change::{FEW, HELD_EVENTS_MAX, KEPT, WAITING_MAX, WAITING_OF_AUTHOR_MAX};
 }
 
-/// Scenarios, their test cases, and back-tests.
-pub mod scenario {
+/// Rules, their test cases, and back-tests.
+pub mod rule {
     pub use crate::apply::detect::notes::{Note, OrderNote, ProofNote};
     pub use crate::apply::detect::trial::{DeviceFacts, Fleet, Tally};
     pub use crate::history::fleet::FleetWatch;
-    pub use crate::rules::scenario::alteration::Alteration;
-    pub use crate::rules::scenario::shipped::{SHIPPED, ShippedFile, shipped};
-    pub use crate::rules::scenario::titles::{default_summary, default_title};
-    pub use crate::rules::scenario::{
-        AvailableFacts, Conditions, OtherSignal, Scenario, ScenarioSet, Status, cases, limits,
+    pub use crate::rules::rule::alteration::Alteration;
+    pub use crate::rules::rule::shipped::{SHIPPED, ShippedFile, shipped};
+    pub use crate::rules::rule::titles::{default_summary, default_title};
+    pub use crate::rules::rule::{
+        AvailableFacts, Conditions, OtherSignal, Rule, RuleSet, Status, cases, limits,
     };
     pub use crate::view::back_test::{
-        BackTest, BackTestReport, RaisedFlag, ScenarioHits, TrialRules, TrialStart,
+        BackTest, BackTestReport, RaisedFlag, RuleHits, TrialRules, TrialStart,
     };
     pub use crate::view::reactions::{Comparison, Hit, Reactions};
     pub use crate::view::rule_facts::RuleMemory;
-    pub use crate::view::scenario_test::CaseResult;
+    pub use crate::view::rule_test::CaseResult;
     pub use crate::vocabulary::FlagClass;
 }

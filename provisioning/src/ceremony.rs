@@ -153,7 +153,7 @@ mod tests {
         let folder = dir.path().join("keys");
         let first = create_keyring(&folder, CLUSTER, &mut UnwrapErr(SysRng)).unwrap();
         let again = create_keyring(&folder, CLUSTER, &mut UnwrapErr(SysRng));
-        assert!(matches!(again, Err(CeremonyError::File(FileError::Exists { .. }))));
+        std::assert_matches!(again, Err(CeremonyError::File(FileError::Exists { .. })));
         let kept = files::read_secret_text(&folder.join(KEYRING_FILE)).unwrap();
         assert_eq!(*kept, *first.to_json());
         assert_eq!(load_cluster_public(&folder.join(CLUSTER_PUBLIC_FILE)).unwrap(), first.public());
@@ -167,7 +167,7 @@ mod tests {
         let key = folder.join(FACTORY_KEY_FILE);
         fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).unwrap();
         let refused = load_factory_key(&key).unwrap_err();
-        assert!(matches!(refused, CeremonyError::File(FileError::ReadableByOthers { .. })), "{refused}");
+        std::assert_matches!(refused, CeremonyError::File(FileError::ReadableByOthers { .. }), "{refused}");
     }
 
     #[test]

@@ -214,8 +214,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("factory.key");
         create_secret(&path, b"first").unwrap();
-        assert!(matches!(create_secret(&path, b"second"), Err(FileError::Exists { .. })));
-        assert!(matches!(create_public(&path, b"third"), Err(FileError::Exists { .. })));
+        std::assert_matches!(create_secret(&path, b"second"), Err(FileError::Exists { .. }));
+        std::assert_matches!(create_public(&path, b"third"), Err(FileError::Exists { .. }));
         assert_eq!(read_secret(&path).unwrap().as_slice(), b"first");
     }
 
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn a_missing_file_is_named() {
         let refused = read_secret(Path::new("/nonexistent/factory.key")).unwrap_err();
-        assert!(matches!(refused, FileError::Missing { .. }));
+        std::assert_matches!(refused, FileError::Missing { .. });
         assert!(refused.to_string().contains("/nonexistent/factory.key"));
     }
 

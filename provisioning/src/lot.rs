@@ -224,9 +224,9 @@ mod tests {
         let (factory, station) = (a_key(), a_key().public());
         let mut lot = a_lot(&dir.path().join("lots"), &factory);
         let other = lot.certify(&a_key(), station, 200, LATER, NOW);
-        assert!(matches!(other, Err(LotError::OtherFactory(_))));
-        assert!(matches!(lot.certify(&factory, station, 0, LATER, NOW), Err(LotError::NoQuota)));
-        assert!(matches!(lot.certify(&factory, station, 200, NOW, NOW), Err(LotError::Over { .. })));
+        std::assert_matches!(other, Err(LotError::OtherFactory(_)));
+        std::assert_matches!(lot.certify(&factory, station, 0, LATER, NOW), Err(LotError::NoQuota));
+        std::assert_matches!(lot.certify(&factory, station, 200, NOW, NOW), Err(LotError::Over { .. }));
         assert!(Lot::open(lot.folder()).unwrap().firmware().stations.is_empty());
     }
 
@@ -238,6 +238,6 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
         let refused = Lot::open(lot.folder());
-        assert!(matches!(refused, Err(LotError::File(FileError::ReadableByOthers { .. }))));
+        std::assert_matches!(refused, Err(LotError::File(FileError::ReadableByOthers { .. })));
     }
 }

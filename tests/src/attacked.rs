@@ -20,7 +20,7 @@ impl AttackedCluster {
     /// Generates the log in `dir`, starts the node, and waits until automation has restricted as many devices as it
     /// may.
     pub async fn start(dir: &Path, devices: u32, copied: u32) -> Result<Self> {
-        let (muster, patience) = (crate::muster(), Duration::from_secs(120));
+        let (muster, patience) = (crate::muster(), Duration::from_mins(2));
         // The log ends half an hour ago, because a single node would distrust a long gap.
         let begin = 30 + 2000 / devices;
         let flags = format!("--devices {devices} --heartbeats 2000 --copied {copied} --begin {begin}m");

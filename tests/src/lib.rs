@@ -86,7 +86,7 @@ pub async fn staged_on(nodes: u64, programs: &Programs, devices: u32) -> Tempora
     let silent = |_: &str| {};
     let stand = async {
         let mut stage = set_up(programs, &plan, dir.path(), &silent).await?;
-        stage.wait_until_all_legitimate(Duration::from_secs(60)).await?;
+        stage.wait_until_all_legitimate(Duration::from_mins(1)).await?;
         Ok::<_, anyhow::Error>(stage)
     };
     let stage = stand.await.unwrap_or_else(|error| panic!("the stage is not ready: {error:#}"));

@@ -3,7 +3,7 @@
 use ops_demo::wait::load_note;
 use std::time::{Duration, Instant};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits until `find` returns a value.

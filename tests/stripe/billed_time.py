@@ -9,7 +9,7 @@ from stage import BASIC, CINEMA, FOOTBALL, MOVIES, NOTHING, SPORTS, terminals
 
 
 def test_plan_changes_raise_no_flag(s):
-    rules = [(harness.ROOT / "projector/scenarios" / name).read_text() for name in ("subscribers.toml", "resellers.toml", "staff.toml")]
+    rules = [(harness.ROOT / "projector/rules" / name).read_text() for name in ("subscribers.toml", "resellers.toml", "staff.toml")]
     harness.muster("admin", "/v1/scenarios", by="a test", text="\n".join(rules))
     boxes = f"{s.device},{s.other},{s.third}"
     subscription = s.subscribe({"base": ("basic", 3), "pack": ("football", 3)}, boxes)
@@ -30,7 +30,7 @@ def test_plan_changes_raise_no_flag(s):
 
 
 def test_renewals_of_packs_raise_no_flag(s):
-    harness.muster("admin", "/v1/scenarios", by="a test", text=(harness.ROOT / "projector/scenarios/subscribers.toml").read_text())
+    harness.muster("admin", "/v1/scenarios", by="a test", text=(harness.ROOT / "projector/rules/subscribers.toml").read_text())
     s.subscribe({"base": "basic", "pack": "football", "second pack": "movies"}, payment=("debit", 10))
     for day in range(0, 400, 15):
         s.expect_on(day, BASIC | FOOTBALL | MOVIES)
@@ -224,7 +224,7 @@ def test_a_trial_plays_and_is_marked(s):
 
 
 def test_the_trial_rules_see_a_trial(s):
-    harness.muster("admin", "/v1/scenarios", by="a test", text=(harness.ROOT / "projector/scenarios/subscribers.toml").read_text())
+    harness.muster("admin", "/v1/scenarios", by="a test", text=(harness.ROOT / "projector/rules/subscribers.toml").read_text())
     for number in range(3):
         s.subscribe(customer=f"trial{number}", trial=2).cancel_at_period_end = True
         s.expect(BASIC)

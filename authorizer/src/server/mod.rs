@@ -37,7 +37,7 @@ use tokio_util::sync::CancellationToken;
 use verifiers::Verifiers;
 
 /// Longer than proxies keep an idle connection, so that they close it first.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(180);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(3);
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 const CONNECTIONS_MAX: usize = 16_384;
 /// Requests in progress may finish within this time after a stop.

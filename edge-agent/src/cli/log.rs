@@ -13,7 +13,7 @@ use tracing_subscriber::fmt::format::{Format, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-const PERIOD: Duration = Duration::from_secs(3_600);
+const PERIOD: Duration = Duration::from_hours(1);
 const TIMES_MAX: u32 = 3;
 /// The number of distinct lines that are tracked. Further lines are not rate limited.
 const LINES_MAX: usize = 64;

@@ -249,6 +249,6 @@ mod tests {
         let device = toml::from_str::<HardwareKeyConfig>(&config).unwrap().device().unwrap();
         let (first, second) = tokio::join!(device.sign(digest), device.sign(digest));
         assert!(first.is_ok() && matches!(second, Err(KeyError::Busy)), "{first:?} {second:?}");
-        assert!(matches!(device.sign(digest).await, Err(KeyError::Timeout(_))));
+        std::assert_matches!(device.sign(digest).await, Err(KeyError::Timeout(_)));
     }
 }

@@ -199,10 +199,10 @@ mod tests {
             }
             io::Result::Ok(())
         });
-        assert!(matches!(
+        std::assert_matches!(
             Tpm(OwnedFd::from(ours).into()).call(SESSIONS, SIGN, &[]),
             Err(TpmError::Code(0x101))
-        ));
+        );
     }
 
     #[test]

@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 
 const WAITING_MAX: usize = 8;
 const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_MAX: Duration = Duration::from_secs(300);
+const RETRY_MAX: Duration = Duration::from_mins(5);
 
 /// The agent's handle to the queue. Dropping it kills any running hook.
 pub struct HookQueue {

@@ -195,7 +195,7 @@ async fn drain(stream: Option<impl AsyncRead + Unpin>, heard: &mut OutputExcerpt
 mod tests {
     use super::*;
 
-    const LONG: Duration = Duration::from_secs(60);
+    const LONG: Duration = Duration::from_mins(1);
 
     fn command(argv: &[&str]) -> HookCommand {
         argv.iter().map(|argument| (*argument).to_owned()).collect::<Vec<_>>().try_into().unwrap()
@@ -281,8 +281,6 @@ mod tests {
     #[tokio::test]
     async fn a_missing_hook_is_reported_as_missing() {
         let outcome = run(&["/nonexistent/hook"], LONG).await;
-        assert!(
-            matches!(outcome.end, HookEnd::NotStarted(why) if why.starts_with("/nonexistent/hook: No such"))
-        );
+        std::assert_matches!(outcome.end, HookEnd::NotStarted(why) if why.starts_with("/nonexistent/hook: No such"));
     }
 }

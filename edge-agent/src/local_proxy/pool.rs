@@ -31,9 +31,9 @@ use url::Url;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Includes name resolution, an HTTP proxy and TLS.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
-const AGENT_START_TIMEOUT: Duration = Duration::from_secs(60);
+const AGENT_START_TIMEOUT: Duration = Duration::from_mins(1);
 /// Leaves time for long polls and blocking playlist reloads.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_mins(2);
 /// A connection fails if its peer has acknowledged nothing for this long.
 const DEAD_PEER_TIMEOUT: Duration = Duration::from_secs(20);
 const IDLE_MAX: usize = 32;

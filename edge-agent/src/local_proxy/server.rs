@@ -33,7 +33,7 @@ const ANONYMOUS_MAX: usize = 128;
 /// A new connection has this long to send its request before it can be replaced.
 const ANONYMOUS_GRACE: Duration = Duration::from_millis(100);
 const ANONYMOUS_TIMEOUT: Duration = Duration::from_secs(10);
-const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 const HEAD_BYTES_MAX: usize = 32 * 1024;
 const BUFFER_BYTES: usize = 64 * 1024;
 const BACKLOG: u32 = 1024;

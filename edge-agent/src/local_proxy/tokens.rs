@@ -12,18 +12,18 @@ use tokio::time::{Instant, timeout_at};
 /// How long the first requests after an idle period wait for a token before they are sent without one.
 const WAKE_UP_WAIT: Duration = Duration::from_secs(1);
 /// The session is renewed for this long after the last response has ended.
-const IDLE_AFTER: Duration = Duration::from_secs(60);
+const IDLE_AFTER: Duration = Duration::from_mins(1);
 /// A refusal to renew is reused for this long, because the authorizer limits failed attempts.
 const REFUSAL_LIFETIME: Duration = Duration::from_secs(2);
 /// A refusal without a reason leads to a renewal at most this often.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// Applies instead while the origin refuses everything, so that a CDN's failure does not overload the authorizers.
-const FUTILE_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+const FUTILE_REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 const REFRESH_WAIT: Duration = Duration::from_secs(5);
 /// A busy edge needs several seconds to load a key.
 const KEY_IS_NEW_FOR: Duration = Duration::from_secs(15);
 /// The default lifetime of a token.
-const PREVIOUS_TOKEN_FOR: Duration = Duration::from_secs(300);
+const PREVIOUS_TOKEN_FOR: Duration = Duration::from_mins(5);
 /// A request may need this long to reach the authorizer.
 const TRANSIT_SECONDS: u32 = 30;
 

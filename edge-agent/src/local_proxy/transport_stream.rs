@@ -18,7 +18,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// Relays of 0.4.0 ignore `X-Muster-Resume`, so streams above the limit would replace each other forever.
 const RECONNECTS_MAX: usize = 8;
 /// A response that lasts this long resets the count.
-const STABLE_AFTER: Duration = Duration::from_secs(60);
+const STABLE_AFTER: Duration = Duration::from_mins(1);
 
 struct TransportStream {
     download: Download,

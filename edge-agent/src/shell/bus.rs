@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// On a metered link, a new login costs fewer bytes than the server's pings during a pause of this length.
-const IDLE_PAUSE_MIN: Duration = Duration::from_secs(25 * 60);
+const IDLE_PAUSE_MIN: Duration = Duration::from_mins(25);
 
 #[derive(Debug, thiserror::Error)]
 pub enum BusError {

@@ -274,7 +274,7 @@ impl Config {
     /// afterwards.
     #[must_use]
     pub fn hardware_timeout(&self) -> Duration {
-        self.timing.hardware_patience_ms.map_or(Duration::from_secs(60), Millis::as_duration)
+        self.timing.hardware_patience_ms.map_or(Duration::from_mins(1), Millis::as_duration)
     }
 
     /// The machine's settings, with defaults for the fields that the file leaves out.

@@ -327,6 +327,6 @@ mod tests {
         let caller = hand_over(folder.path(), &code, Duration::from_secs(10));
         let agent = async { drop(socket.next().await.unwrap()) };
         let (outcome, ()) = tokio::join!(caller, agent);
-        assert!(matches!(outcome, Err(ControlError::Dropped)));
+        std::assert_matches!(outcome, Err(ControlError::Dropped));
     }
 }

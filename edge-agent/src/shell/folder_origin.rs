@@ -65,7 +65,7 @@ mod tests {
         assert_eq!(settle(folder.path()).unwrap(), FolderOrigin::Same);
         assert_eq!(settle(folder.path()).unwrap(), FolderOrigin::Same);
         fs::copy(folder.path().join(NAME), image.path().join(NAME)).unwrap();
-        assert!(matches!(settle(image.path()).unwrap(), FolderOrigin::Moved { .. }));
+        std::assert_matches!(settle(image.path()).unwrap(), FolderOrigin::Moved { .. });
     }
 
     #[test]

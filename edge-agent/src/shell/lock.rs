@@ -60,7 +60,7 @@ mod tests {
     fn a_second_agent_on_the_same_state_is_refused_until_the_first_is_gone() {
         let folder = tempfile::tempdir().unwrap();
         let first = InstanceLock::acquire(folder.path()).unwrap();
-        assert!(matches!(InstanceLock::acquire(folder.path()), Err(LockError::Held(_))));
+        std::assert_matches!(InstanceLock::acquire(folder.path()), Err(LockError::Held(_)));
         drop(first);
         InstanceLock::acquire(folder.path()).unwrap();
     }

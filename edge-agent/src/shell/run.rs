@@ -58,9 +58,9 @@ enum StopReason {
 }
 
 /// The startup time allowed in addition to waiting for hardware.
-const START: Duration = Duration::from_secs(60);
+const START: Duration = Duration::from_mins(1);
 const LOCK_AGAIN_AFTER: Duration = Duration::from_millis(200);
-const UPDATES_AGAIN_AFTER: Duration = Duration::from_secs(60);
+const UPDATES_AGAIN_AFTER: Duration = Duration::from_mins(1);
 const LISTEN_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// Runs until SIGTERM or SIGINT, and passes every event to `report`.

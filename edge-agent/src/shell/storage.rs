@@ -21,7 +21,7 @@ use tokio::task::JoinHandle;
 
 const RETRY_AFTER: Duration = Duration::from_secs(15);
 /// A save that takes longer counts as failed until it ends.
-const SAVE_TIMEOUT: Duration = Duration::from_secs(180);
+const SAVE_TIMEOUT: Duration = Duration::from_mins(3);
 const FIRST_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Storage {

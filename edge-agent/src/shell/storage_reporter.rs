@@ -11,7 +11,7 @@ use std::time::Duration;
 const TICKET_REQUEST: RequestId = 1 << 61;
 const REPORT_REQUEST: RequestId = TICKET_REQUEST + 1;
 const RETRY_AFTER: Duration = Duration::from_secs(30);
-const REPEAT_AFTER: Duration = Duration::from_secs(300);
+const REPEAT_AFTER: Duration = Duration::from_mins(5);
 
 pub(super) struct StorageReporter {
     due: Instant,

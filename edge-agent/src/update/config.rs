@@ -86,17 +86,17 @@ impl UpdateConfig {
 
     #[must_use]
     pub fn install_timeout(&self) -> Duration {
-        self.install_timeout_ms.map_or(Duration::from_secs(30 * 60), Millis::as_duration)
+        self.install_timeout_ms.map_or(Duration::from_mins(30), Millis::as_duration)
     }
 
     #[must_use]
     pub fn not_now(&self) -> Duration {
-        self.not_now_ms.map_or(Duration::from_secs(15 * 60), Millis::as_duration)
+        self.not_now_ms.map_or(Duration::from_mins(15), Millis::as_duration)
     }
 
     #[must_use]
     pub fn ask_interval(&self) -> Duration {
-        self.ask_interval_ms.map_or(Duration::from_secs(6 * 3600), Millis::as_duration)
+        self.ask_interval_ms.map_or(Duration::from_hours(6), Millis::as_duration)
     }
 
     #[must_use]

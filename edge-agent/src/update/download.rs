@@ -30,7 +30,7 @@ const RECEIVED_MAX: u64 = 8;
 const RECEIVED_EXTRA_BYTES: u64 = 1024 * 1024;
 /// The backoff grows to this multiple of the first pause, capped by the next constant.
 const BACKOFF_GROWS: u32 = 300;
-const BACKOFF_MAX: Duration = Duration::from_secs(300);
+const BACKOFF_MAX: Duration = Duration::from_mins(5);
 
 const OTHER_SIZE: &str = "the file has another size than the artifact";
 

@@ -17,7 +17,7 @@ pub(super) const EMPTY_TRIES_MAX: u32 = 12;
 /// two days.
 const UNREACHABLE_TRIES_MAX: u32 = 1_152;
 /// The longest pause that a server can ask for.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(6 * 3600);
+const RETRY_AFTER_MAX: Duration = Duration::from_hours(6);
 
 pub(super) struct Mirrors {
     places: Vec<Mirror>,
@@ -110,7 +110,7 @@ impl Mirrors {
 mod tests {
     use super::*;
 
-    const MINUTE: Duration = Duration::from_secs(60);
+    const MINUTE: Duration = Duration::from_mins(1);
 
     #[test]
     fn a_mirror_that_asks_for_a_delay_is_skipped_while_another_is_tried() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// The minimum number of bytes per [`PACE_WINDOW`]. A connection with fewer new bytes in total counts as empty.
 pub(super) const PACE_BYTES_MIN: u64 = 4 * 1024;
-const PACE_WINDOW: Duration = Duration::from_secs(60);
+const PACE_WINDOW: Duration = Duration::from_mins(1);
 
 /// Measures one connection.
 #[derive(Clone, Copy, Debug, Default)]

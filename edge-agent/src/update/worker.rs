@@ -42,15 +42,15 @@ mod starting;
 
 /// A terminal that receives no verdicts asks for an offer within this time after startup, and retries until it gets a
 /// reply.
-const UNANSWERED: Duration = Duration::from_secs(300);
+const UNANSWERED: Duration = Duration::from_mins(5);
 /// The pause before requesting an offer that verdicts keep announcing.
-const REPEATED_OFFER_PAUSE: Duration = Duration::from_secs(60);
+const REPEATED_OFFER_PAUSE: Duration = Duration::from_mins(1);
 /// The time limit for an offer from a URL.
-const OFFER_TIMEOUT: Duration = Duration::from_secs(60);
+const OFFER_TIMEOUT: Duration = Duration::from_mins(1);
 /// The maximum size of an offer in text form, including its description.
 const OFFER_FILE_BYTES_MAX: usize = 4 * UPDATE_OFFER_BYTES_MAX;
 /// The maximum duration of a timer.
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 const KERNEL_BOOT: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The worker's input.

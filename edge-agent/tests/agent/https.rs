@@ -122,7 +122,7 @@ async fn no_request_is_sent_to_a_server_with_an_untrusted_ca_or_a_wrong_name() {
     let terminal = believing(&ours);
     for server in [&strange, &misnamed] {
         let refused = terminal.fetch("localhost", server, 0).await.unwrap_err();
-        assert!(matches!(refused, HttpError::Connect(_)), "{refused}");
+        std::assert_matches!(refused, HttpError::Connect(_), "{refused}");
         assert_eq!(server.asked.load(Ordering::SeqCst), 0);
     }
 }
@@ -160,8 +160,6 @@ async fn an_unreadable_ca_file_is_named_in_the_error() {
     let terminal = believing(&authority);
     std::fs::remove_file(&terminal.roots).unwrap();
     let refused = terminal.fetch("localhost", &server, 0).await.unwrap_err();
-    assert!(
-        matches!(&refused, HttpError::Certificates { file, .. } if file.ends_with("roots.pem")),
-        "{refused}"
-    );
+    std::assert_matches!(&refused, HttpError::Certificates { file, .. } if file.ends_with("roots.pem"),
+        "{refused}");
 }

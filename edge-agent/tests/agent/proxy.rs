@@ -93,6 +93,6 @@ async fn a_server_on_the_terminal_is_reached_directly_but_never_by_a_redirect_fr
     assert_eq!(fetch(&mut http, &redirect("https://files.test/image"), 0).await.unwrap(), artifact());
     for inwards in [&own, "http://router/"] {
         let refused = fetch(&mut http, &redirect(inwards), 0).await.unwrap_err();
-        assert!(matches!(refused, HttpError::Redirect(_)), "{refused}");
+        std::assert_matches!(refused, HttpError::Redirect(_), "{refused}");
     }
 }

@@ -34,7 +34,7 @@ pub mod reseller;
 pub mod restore;
 pub mod retention;
 pub mod rollout;
-pub mod scenario;
+pub mod rule;
 pub mod session;
 pub mod shared;
 pub mod signal;
@@ -86,7 +86,7 @@ pub use rollout::{
     DeviceGroupChanged, LotFileSeen, LotsIncluded, StagedUpdatePlanned, TerminalReinstalled, UpdatePlanned,
     UpdatePushed, UpdateReported, UpdateRetried,
 };
-pub use scenario::{AllowanceEnded, ScenariosAdopted, SubjectAllowed};
+pub use rule::{AllowanceEnded, ScenariosAdopted, SubjectAllowed};
 pub use session::SessionResumed;
 pub use signal::{CodesRefused, ConnectionSeen, ConnectionsLeaked, CustomerKeySet};
 pub use subscription::{
@@ -390,10 +390,10 @@ mod tests {
         let today = moved("eu", Some("ops"));
         assert_eq!(today.kind(), 7, "what is written has the newest number");
         assert_eq!(third::Event::decode(7, &today.encode().unwrap()), Ok(today));
-        assert!(matches!(
+        std::assert_matches!(
             third::Event::decode(6, &third::bytes_of_first()),
             Err(EventError::Malformed { kind: 6, .. })
-        ));
+        );
     }
 
     #[test]

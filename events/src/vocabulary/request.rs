@@ -41,5 +41,6 @@ pub struct WriteConditioned {
 pub enum WriteSubject {
     License(LicenseId),
     Policies,
-    Scenarios,
+    #[serde(rename = "scenarios")]
+    Rules,
 }

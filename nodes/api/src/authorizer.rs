@@ -229,7 +229,7 @@ pub struct UsageReceipt {
     pub logged: u32,
     /// The number of observations dropped because they exceeded the reporter's log quota.
     pub dropped: u32,
-    /// Whether any adopted scenario counts usage reports.
+    /// Whether any adopted rule counts usage reports.
     pub has_rules: bool,
     /// Always true. Authorizers of version 0.5.0 report the limit `share` only after they have seen it.
     #[serde(default)]

@@ -14,7 +14,7 @@ use crate::roles::Right::*;
 use crate::*;
 use events::case_number::CaseNumber;
 use events::ids::{CodeBatchId, DeviceId, FlagId, LicenseId, NodeId, RolloutId, SourceId, StationId};
-use projector::scenario::BackTestReport;
+use projector::rule::BackTestReport;
 use projector::view::{
     BulkChangeView, Charts, FlagGroups, LicenseDetails, LicenseView, MonthReport, RolloutView,
 };
@@ -58,7 +58,7 @@ endpoints! {
         /// are not written to the log.
         REPORT_AUTHORIZER_STATUS: post "/v1/authorizer/status" (AuthorizerStatus) -> NoBody, Only(Authorize), Closed, Small + without_key
             => responses((status = 204, description = "The status was recorded."));
-        /// Reports how devices used the service. Detection rules (scenarios) receive the logged observations as `service_…` signals.
+        /// Reports how devices used the service. Detection rules (rules) receive the logged observations as `service_…` signals.
         REPORT_USAGE: post "/v1/authorizer/usage" (UsageReport) -> UsageReceipt, Only(Authorize), Closed, UsageReports;
     }
 
@@ -277,7 +277,7 @@ endpoints! {
         SHOW_FLAG: get "/v1/flags/{id}" ["id": FlagId] -> FlagDetail, Only(Read), Closed, Small;
         /// Closes a flag after review.
         CLEAR_FLAG: post "/v1/flags/{id}/clear" ["id": FlagId] (ClearFlag) -> Done, Only(Detect), Closed, Small;
-        /// Confirms a flag as a true positive. It counts in favor of the scenario that raised it, even if it was
+        /// Confirms a flag as a true positive. It counts in favor of the rule that raised it, even if it was
         /// closed as a false positive before. Confirming does not open or close the flag. The request is rejected if
         /// an operator reversed the flag's case.
         CONFIRM_FLAG as "confirm": post "/v1/flags/{id}/confirm" ["id": FlagId] (ClearFlag) -> Done, Only(Detect), Closed, Small;
@@ -413,19 +413,19 @@ endpoints! {
     }
 
     "scenarios" {
-        /// Creates or ends an allowance. Scenarios do not flag its subject until it expires.
+        /// Creates or ends an allowance. Rules do not flag its subject until it expires.
         ALLOW_SUBJECT as "allow": post "/v1/allowances" (AllowSubject) -> Done, Only(Detect), Closed, Small;
-        /// Adopts a set of scenarios, replacing the current set.
-        ADOPT_SCENARIOS: post "/v1/scenarios" (AdoptScenarios) -> Done, Only(Detect), Closed, Small,
+        /// Adopts a set of rules, replacing the current set.
+        ADOPT_RULES: post "/v1/scenarios" (AdoptRules) -> Done, Only(Detect), Closed, Small,
             header("Muster-Unchanged-Since" = Option<u64>, Header, description = "Reject the request if scenarios were adopted after this log index");
-        /// Lists the active detection rules (scenarios), with their numbers of flags and false positives.
-        SCENARIOS as "in_force": get "/v1/scenarios" -> ScenariosInForce, Only(Read), Closed, Small;
-        /// Back-tests scenarios and policies against this node's log. It compares what they would have detected and done with what
+        /// Lists the active detection rules (rules), with their numbers of flags and false positives.
+        RULES as "in_force": get "/v1/scenarios" -> RulesInForce, Only(Read), Closed, Small;
+        /// Back-tests rules and policies against this node's log. It compares what they would have detected and done with what
         /// actually happened. This takes as long as a replay of the whole log, or of the time range that starts at `since`.
-        BACK_TEST: post "/v1/scenarios/back-test" (TryScenarios) -> BackTestReport, Only(Read), Closed, Replays + without_key;
-        /// Previews the effect of adopting these scenarios now. It shows which policies respond to them, and what
+        BACK_TEST: post "/v1/scenarios/back-test" (TryRules) -> BackTestReport, Only(Read), Closed, Replays + without_key;
+        /// Previews the effect of adopting these rules now. It shows which policies respond to them, and what
         /// would follow immediately from the flags that they raised on trial. Nothing is changed.
-        CHECK_SCENARIOS: post "/v1/scenarios/check" (ScenarioText) -> ScenarioReport, Only(Read), Closed, Small + without_key;
+        CHECK_RULES: post "/v1/scenarios/check" (RuleText) -> RuleReport, Only(Read), Closed, Small + without_key;
     }
 
     "sources" {

@@ -28,7 +28,8 @@ pub struct Readiness {
     /// The node's health issues, including those that do not affect readiness. Details and automation issues
     /// are omitted because this endpoint is unauthenticated; `GET /v1/status` has them all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub troubles: Vec<HealthIssueView>,
+    #[serde(rename = "troubles")]
+    pub health_issues: Vec<HealthIssueView>,
 }
 
 /// One reason why a node is not ready.

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 
 /// A health issue, with its cause and the recommended next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = TroubleView)]
+#[schema(as = HealthIssueView)]
 pub struct HealthIssueView {
     /// Such as `NO_ROOM`. Newer versions add codes.
     pub code: String,
@@ -24,15 +24,15 @@ pub struct HealthIssueView {
 }
 
 impl From<Finding> for HealthIssueView {
-    fn from(Finding { trouble, what }: Finding) -> Self {
+    fn from(Finding { health_issue, what }: Finding) -> Self {
         HealthIssueView {
-            code: trouble.code.to_owned(),
-            severity: trouble.severity,
+            code: health_issue.code.to_owned(),
+            severity: health_issue.severity,
             what,
-            next_step: trouble.next_step.to_owned(),
-            guide: trouble.guide(),
-            not_ready: trouble.unready,
-            of_cluster: trouble.seen == Seen::ByAllNodes,
+            next_step: health_issue.next_step.to_owned(),
+            guide: health_issue.guide(),
+            not_ready: health_issue.unready,
+            of_cluster: health_issue.seen == Seen::ByAllNodes,
         }
     }
 }

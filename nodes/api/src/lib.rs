@@ -14,6 +14,7 @@ mod archive;
 mod authorizer;
 pub mod authorizer_status;
 mod bans;
+mod base64;
 pub mod billing;
 mod bulk_changes;
 pub mod calendar;
@@ -23,6 +24,7 @@ mod credentials;
 pub mod endpoint;
 pub mod endpoints;
 mod evidence;
+mod factory;
 mod hardware_keys;
 mod headers;
 mod health;
@@ -43,9 +45,10 @@ mod refusal;
 mod regions;
 mod retention;
 pub mod roles;
+mod rules;
 mod sales;
-mod scenarios;
 mod search;
+mod status;
 mod subscriptions;
 mod tokens;
 mod trust;
@@ -59,11 +62,13 @@ pub use access::*;
 pub use archive::*;
 pub use authorizer::*;
 pub use bans::*;
+pub use base64::Base64;
 pub use bulk_changes::*;
 pub use codes::*;
 pub use commands::*;
 pub use credentials::*;
 pub use evidence::*;
+pub use factory::*;
 pub use hardware_keys::{BindDevice, ChangeBindings};
 pub use headers::*;
 pub use health::*;
@@ -81,9 +86,10 @@ pub use reaction::*;
 pub use refusal::*;
 pub use regions::*;
 pub use retention::*;
+pub use rules::*;
 pub use sales::*;
-pub use scenarios::*;
 pub use search::*;
+pub use status::*;
 pub use subscriptions::*;
 pub use tokens::*;
 pub use trust::{
@@ -92,192 +98,12 @@ pub use trust::{
 pub use typed_subject::TypedSubject;
 pub use update::*;
 
-use events::ids::{ClusterId, DeviceId, LogIndex, LotId, NodeId, StationId};
-use events::time::Timestamp;
+use events::ids::{LogIndex, NodeId};
 use events::vocabulary::shared::{Factor, OperationKind};
-use projector::view::{
-    BreakerView, Counts, DeviceHistoryLine, DeviceSummary, Explanation, FlagView, LicenseView, OperationView,
-    RuleBreakerView,
-};
-use projector::{CaseView, DirectiveView, EscalationView, PartView, StateDigest};
+use projector::view::{DeviceHistoryLine, DeviceSummary, Explanation, FlagView, LicenseView, OperationView};
+use projector::{CaseView, DirectiveView, EscalationView};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use utoipa::ToSchema;
-
-/// Bytes, as base64 in JSON.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Base64(pub Vec<u8>);
-
-impl utoipa::PartialSchema for Base64 {
-    fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::schema::Schema> {
-        events::schema::text("^[A-Za-z0-9+/]*={0,2}$".to_owned())
-    }
-}
-
-impl ToSchema for Base64 {}
-
-impl std::fmt::Debug for Base64 {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Base64({} bytes)", self.0.len())
-    }
-}
-
-impl Drop for Base64 {
-    /// Zeroizes the bytes, since some values are keys.
-    fn drop(&mut self) {
-        zeroize::Zeroize::zeroize(&mut self.0);
-    }
-}
-
-impl Serialize for Base64 {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&data_encoding::BASE64.encode_display(&self.0))
-    }
-}
-
-impl<'de> Deserialize<'de> for Base64 {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = zeroize::Zeroizing::new(String::deserialize(deserializer)?);
-        let bytes = data_encoding::BASE64.decode(text.as_bytes()).map_err(serde::de::Error::custom)?;
-        Ok(Base64(bytes))
-    }
-}
-
-/// A node's view of itself and its cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Status {
-    pub cluster: ClusterId,
-    pub node: NodeId,
-    pub name: String,
-    pub region: String,
-    pub version: String,
-    pub role: Role,
-    pub leader: Option<NodeId>,
-    pub term: u64,
-    pub last_log: Option<LogIndex>,
-    pub committed: Option<LogIndex>,
-    pub applied: LogIndex,
-    /// Log time.
-    pub stamp: Timestamp,
-    pub snapshot: Option<LogIndex>,
-    /// The state digest at the latest comparison index.
-    pub digest: Option<DigestAt>,
-    /// State digests at the latest comparison indexes, in ascending order.
-    pub digests: Vec<DigestAt>,
-    pub automation: AutomationView,
-    pub breaker: BreakerView,
-    /// Lots and regions for which the circuit breaker stopped automation.
-    #[serde(default)]
-    pub stopped_parts: Vec<PartView>,
-    /// Rules that their circuit breaker has stopped in the whole fleet.
-    #[serde(default)]
-    pub stopped_rules: Vec<RuleBreakerView>,
-    /// Number of steps that the circuit breaker is holding; see `GET /v1/operations/held`.
-    #[serde(default)]
-    pub held_steps: u32,
-    pub clock: ClockView,
-    /// Active rules that harm legitimate customers, each with its remedy.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub harmful_rules: Vec<String>,
-    /// The feature level that this node supports, and the level that is active.
-    pub level: u16,
-    pub level_in_force: u16,
-    /// The heartbeat interval assigned to terminals.
-    pub heartbeat_ms: u32,
-    pub members: Vec<MemberView>,
-    /// A digest of this node's configured webhook receivers, which should be the same on every node. 0 if
-    /// there are no receivers.
-    pub webhook_receivers: u32,
-    /// Null if `[retention]` is not configured.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub archive: Option<ArchiveView>,
-    /// The last horizon for which this node has finished deleting since it started.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub deleted_through: Option<LogIndex>,
-    /// The last entry that has not expired, and that this node has never received.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_missing_entry: Option<LogIndex>,
-    pub distance: DistanceView,
-    pub nats: NatsView,
-    pub counts: Counts,
-    pub recent_heartbeats: RecentHeartbeats,
-    /// Previously seen licensed terminals that missed more than three heartbeats because they are off,
-    /// disconnected or rejected.
-    pub silent: u64,
-    /// Counts of silent and recently seen terminals, by the region in which they were last seen.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub terminals: BTreeMap<String, RegionTerminalsView>,
-    /// Present for three days after a restore from a backup.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restore: Option<projector::view::RestoreProgress>,
-    /// Age of this node's last successful backup; null if there is none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backup_age_seconds: Option<u64>,
-    /// The cluster has terminals, but this node has no current backup outside its own disk.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub backup_missing: bool,
-    /// Secrets encrypted with keys that are missing from this node's keyring. It rejects terminals that need them.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lacking_keys: Vec<KeyUse>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub certificates: Option<InstalledCertificates>,
-    /// The keys that this node has loaded.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub keys: Vec<LoadedKey>,
-    /// The authorizers of the whole cluster. Omitted if there are none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub authorizers: Vec<AuthorizerView>,
-    /// Their requests in the last hour, oldest first. Omits minutes without a report, and those before this node started.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub recent_requests: Vec<RequestMinute>,
-    /// Counters since the process started, by name.
-    pub counters: BTreeMap<String, u64>,
-    /// Health issues that this node has detected.
-    pub troubles: Vec<HealthIssueView>,
-}
-
-/// Heartbeats in the last minute or heartbeat interval, whichever is longer. The window is shorter after startup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RecentHeartbeats {
-    pub count: u64,
-    pub within_millis: u64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Role {
-    Leader,
-    Follower,
-    Candidate,
-    Learner,
-    Stopped,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct DigestAt {
-    /// Digests of different feature levels, as during a rolling upgrade, cannot be compared.
-    pub level: u16,
-    pub index: LogIndex,
-    #[serde(with = "digest_text")]
-    #[schema(value_type = StateDigest)]
-    pub digest: StateDigest,
-}
-
-/// Whether policies issue commands automatically.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct AutomationView {
-    pub running: bool,
-    pub why: Option<String>,
-}
-
-/// How this node's clock compares with a majority of the members' clocks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(tag = "verdict", rename_all = "snake_case")]
-pub enum ClockView {
-    Unjudged,
-    Agrees,
-    Off { by_millis: i64 },
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeviceDetail {
@@ -325,68 +151,9 @@ pub struct Done {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct CreateLot {
-    /// The lot declaration, as encoded by `LotDeclaration::encode`.
-    pub declaration: Base64,
-    /// The lot's 32-byte tamper key (`LotSecret::tamper_key`). The lot secret itself never leaves the factory.
-    pub tamper_key: Base64,
-    /// The factory public key that signed the declaration (see [`ImportManifest::factory_key`]).
-    pub factory_key: Base64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct CertifyStation {
-    /// The station certificate, as encoded by `StationCertificate::encode`.
-    pub certificate: Base64,
-    /// The factory public key that signed the certificate (see [`ImportManifest::factory_key`]).
-    pub factory_key: Base64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = Certified)]
-pub struct StationAnswer {
-    pub station: StationId,
-    pub lot: LotId,
-    pub index: LogIndex,
-    pub duplicate: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
 pub struct Reason {
     #[schema(min_length = 1, max_length = 200)]
     pub reason: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct ImportManifest {
-    /// The manifest as the station exported it, containing the lot, station and units.
-    pub manifest: Base64,
-    /// The factory public key that signed the lot and station: an uncompressed SEC1 point of 97 bytes. If the
-    /// node's configuration lists factory keys, it must be one of them. Otherwise the node trusts the caller.
-    pub factory_key: Base64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ImportReport {
-    pub lot: LotId,
-    pub station: StationId,
-    pub imported: u32,
-    /// Units that are already in the log with the same properties.
-    pub duplicate: u32,
-    pub refused: Vec<RefusedUnit>,
-    /// Set if the manifest is encrypted to a stolen import key, or if the station has used unit numbers again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub warning: Option<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RefusedUnit {
-    pub unit: u32,
-    pub device: DeviceId,
-    pub why: String,
 }
 
 /// A command issued by an operator.

@@ -144,7 +144,7 @@ struct StateInner {
     client_addresses: authorizer::ClientAddresses,
     last_read: log::past_events::PastChangesCache,
     /// The health issues from the last check, at most a second ago.
-    last_troubles: parking_lot::Mutex<Vec<Finding>>,
+    last_health_issues: parking_lot::Mutex<Vec<Finding>>,
     /// The node is about to stop, so health checks say that it is not ready.
     draining: Arc<AtomicBool>,
     /// Canceled when the node stops, to end open-ended streams.
@@ -229,7 +229,7 @@ pub struct ApiServer {
     handle: Handle<SocketAddr>,
     task: JoinHandle<()>,
     leadership: JoinHandle<()>,
-    troubles: JoinHandle<()>,
+    health_issues: JoinHandle<()>,
     draining: Arc<AtomicBool>,
     stopping: CancellationToken,
 }
@@ -259,7 +259,7 @@ impl ApiServer {
             usage_budgets: authorizer::LogBudgets::default(),
             client_addresses: authorizer::ClientAddresses::default(),
             last_read: log::past_events::PastChangesCache::default(),
-            last_troubles: parking_lot::Mutex::default(),
+            last_health_issues: parking_lot::Mutex::default(),
             draining: draining.clone(),
             stopping: stopping.clone(),
         };
@@ -273,8 +273,8 @@ impl ApiServer {
             }
         });
         supervisor.spawn("authorizer status", authorizer::presence::share(state.clone()));
-        let troubles = supervisor.spawn("health monitor", monitoring::health_issues::watch(state));
-        Ok(ApiServer { handle, task, leadership, troubles, draining, stopping })
+        let health_issues = supervisor.spawn("health monitor", monitoring::health_issues::watch(state));
+        Ok(ApiServer { handle, task, leadership, health_issues, draining, stopping })
     }
 
     /// Makes health checks report that the node is not ready. All other requests are still served.
@@ -285,7 +285,7 @@ impl ApiServer {
     /// Accepts no new requests and waits for those in progress.
     pub async fn stop(self) {
         self.leadership.abort();
-        self.troubles.abort();
+        self.health_issues.abort();
         self.stopping.cancel();
         self.handle.graceful_shutdown(Some(DRAIN_WITHIN));
         let _ = self.task.await;

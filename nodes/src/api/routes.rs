@@ -4,7 +4,7 @@ use super::admin::{cluster, heartbeat_interval, members, retention, takeover, tr
 use super::auth::{access, audit, isolation, logins, managed_tokens};
 use super::authorizer::{feed, keys, presence, usage};
 use super::billing::{creation, details, devices, ledger, plans, quotas};
-use super::detection::{flags, report, scenarios};
+use super::detection::{flags, report, rules};
 use super::devices::{device_history, factory, hardware_keys, import, naming, reads, removal, search, theft};
 use super::enforcement::{bans, breaker, cases, commands, flag_groups, held_steps, policies};
 use super::http::binding::{Binding, bind, with_body};
@@ -214,11 +214,11 @@ fn bindings() -> [Binding; endpoints::ALL.len()] {
         bind(endpoints::POLICIES, policies::list),
         with_body(endpoints::ADOPT_POLICIES, policies::adopt),
         with_body(endpoints::CHECK_POLICIES, policies::check),
-        with_body(endpoints::ALLOW_SUBJECT, scenarios::allow),
-        bind(endpoints::SCENARIOS, scenarios::in_force),
-        with_body(endpoints::ADOPT_SCENARIOS, scenarios::adopt),
-        with_body(endpoints::BACK_TEST, scenarios::back_test),
-        with_body(endpoints::CHECK_SCENARIOS, scenarios::check),
+        with_body(endpoints::ALLOW_SUBJECT, rules::allow),
+        bind(endpoints::RULES, rules::in_force),
+        with_body(endpoints::ADOPT_RULES, rules::adopt),
+        with_body(endpoints::BACK_TEST, rules::back_test),
+        with_body(endpoints::CHECK_RULES, rules::check),
         bind(endpoints::BANS, bans::list),
         bind(endpoints::SOURCES, reads::sources),
         with_body(endpoints::BAN, bans::ban),

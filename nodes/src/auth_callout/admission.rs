@@ -28,7 +28,7 @@ use std::time::Duration;
 const SERVER_KEY: &str = "Nats-Server-Xkey";
 /// A larger difference between a server's clock and a node's is reported.
 const CLOCK_SLACK_SECONDS: u64 = 10;
-const SKEW_SHOWN_FOR: Duration = Duration::from_secs(3_600);
+const SKEW_SHOWN_FOR: Duration = Duration::from_hours(1);
 
 /// Grants last a day, so that they outlive a loss of quorum. A jitter of 25% either way keeps them from expiring all at
 /// once.
@@ -71,7 +71,7 @@ impl Admission {
             Err(error) => {
                 self.projector
                     .measures()
-                    .troubles
+                    .health_issues
                     .raise_for(GATE_FAILS.because(error.to_string()), FAILS_FOR);
                 None
             }
@@ -135,7 +135,7 @@ impl Admission {
     fn server_time(&self, request: &Request) -> u64 {
         let own = self.clock.now().as_millis() / 1_000;
         let (time, server) = (request.iat.unwrap_or(own), request.server_name());
-        let (issues, mut skewed) = (&self.projector.measures().troubles, self.skewed_server.lock());
+        let (issues, mut skewed) = (&self.projector.measures().health_issues, self.skewed_server.lock());
         if time.abs_diff(own) > CLOCK_SLACK_SECONDS {
             let (by, way) =
                 (events::span::in_words(time.abs_diff(own)), if time < own { "behind" } else { "ahead of" });

@@ -113,6 +113,6 @@ impl<'a> BanCheck<'a> {
         };
         let each = Vec::from_iter(overdue.values().map(String::as_str));
         let what = (!each.is_empty()).then(|| format!("{} ({})", BAN_UNCONFIRMED.cause, each.join("; ")));
-        self.cutter.projector.measures().troubles.set(&BAN_UNCONFIRMED, what);
+        self.cutter.projector.measures().health_issues.set(&BAN_UNCONFIRMED, what);
     }
 }

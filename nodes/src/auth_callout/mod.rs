@@ -163,7 +163,7 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
         Ok(link) => link,
         Err(error) => {
             return measures
-                .troubles
+                .health_issues
                 .set(&GATE_FAILS, Some(format!("NATS auth callout cannot connect: {error}")));
         }
     };
@@ -214,14 +214,14 @@ async fn run(supervisor: Supervisor, deps: AuthCalloutDeps, counters: Arc<Callou
         ban_check::run(&cutter, &server_links, &address),
         leak_guard.run(),
         exchange,
-        report_link(&link, &measures.troubles),
+        report_link(&link, &measures.health_issues),
         rotation::watch_servers(&config.nats, &keyring, &measures),
         rotation::watch_passwords(&password_logins, &cutter, &*clock)
     );
 }
 
 /// The auth callout's connection can fail while the node's other one works.
-async fn report_link(link: &NatsBus, troubles: &HealthBoard) {
+async fn report_link(link: &NatsBus, health_issues: &HealthBoard) {
     const LOOK_EVERY: Duration = Duration::from_secs(1);
     // Allow time for the first connection.
     tokio::time::sleep(LOOK_EVERY).await;
@@ -232,7 +232,7 @@ async fn report_link(link: &NatsBus, troubles: &HealthBoard) {
             BusHealth::Disconnected => "NATS auth callout is not connected to NATS".to_owned(),
             BusHealth::Refused(why) => format!("NATS auth callout cannot use NATS: {why}"),
         };
-        troubles.raise_for(GATE_FAILS.because(what), 2 * LOOK_EVERY);
+        health_issues.raise_for(GATE_FAILS.because(what), 2 * LOOK_EVERY);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests whether a NATS server accepts an nkey.
 
-use super::relay::dial;
+use super::connect::dial;
 use super::trust::Trust;
 use async_nats::{ServerAddr, ServerInfo};
 use data_encoding::BASE64URL_NOPAD;

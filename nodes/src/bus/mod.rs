@@ -7,6 +7,7 @@
 //!
 //! The queue group prefers local members and fails over automatically. A node that cannot commit leaves it.
 
+mod connect;
 mod login;
 mod login_probe;
 pub mod memory;

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// For this time, a server that refused this node is tried last.
-const REFUSED_FOR: Duration = Duration::from_secs(60);
+const REFUSED_FOR: Duration = Duration::from_mins(1);
 
 /// The server that carries this node's messages.
 #[derive(Clone, Debug, PartialEq, Eq)]

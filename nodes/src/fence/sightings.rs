@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// A rival counts as running for this long after its last reply.
 const RIVAL_FOR: Duration = Duration::from_secs(5);
 /// A member's earlier processes are remembered for longer than their replies count.
-const MEMBER_FOR: Duration = Duration::from_secs(60);
+const MEMBER_FOR: Duration = Duration::from_mins(1);
 
 /// An active node of another cluster that has this cluster's ID and keys.
 #[derive(Clone, Debug, PartialEq, Eq)]

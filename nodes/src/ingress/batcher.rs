@@ -279,7 +279,7 @@ mod tests {
         bench.put(1);
         // The log panics if it gets no answer.
         drop(bench.proposals.recv().await);
-        let failure = tokio::time::timeout(Duration::from_secs(60), bench.supervisor.failed()).await;
+        let failure = tokio::time::timeout(Duration::from_mins(1), bench.supervisor.failed()).await;
         assert_eq!(failure, Ok(crate::supervisor::TaskFailure::Panicked("batcher")));
     }
 
@@ -435,7 +435,7 @@ mod tests {
         answer.send(Err(ProposeError::Unknown { why: "test".into() })).unwrap();
         bench.task.await.unwrap();
         let decided = bench.decided.recv().await.unwrap();
-        assert!(matches!(decided.result, Err(ProposeError::Unknown { .. })));
+        std::assert_matches!(decided.result, Err(ProposeError::Unknown { .. }));
         assert_eq!(decided.events, [1]);
     }
 }

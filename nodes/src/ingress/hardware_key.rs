@@ -27,7 +27,7 @@ const LOGGED_RATE: Rate = Rate { burst: 3, every_millis: 60_000 };
 const DEVICES_MAX: usize = 65_536;
 /// This many devices without service within [`REFUSED_WINDOW`] are a health issue.
 const REFUSED_DEVICES_MIN: usize = 10;
-const REFUSED_WINDOW: Duration = Duration::from_secs(600);
+const REFUSED_WINDOW: Duration = Duration::from_mins(10);
 
 pub(super) struct KeyCheck {
     context: Arc<IngressContext>,
@@ -120,7 +120,7 @@ impl KeyCheck {
             self.context
                 .projector
                 .measures()
-                .troubles
+                .health_issues
                 .raise_for(finding, REFUSED_WINDOW - age(self.refused[0].1));
         }
     }

@@ -139,7 +139,7 @@ impl Hellos {
         if self.ahead.len() >= AHEAD_DEVICES_MIN {
             self.ahead.clear();
             let finding = TERMINALS_PIN_NEWER_KEYS.because(TERMINALS_PIN_NEWER_KEYS.cause);
-            self.context.projector.measures().troubles.raise_for(finding, Duration::from_secs(600));
+            self.context.projector.measures().health_issues.raise_for(finding, Duration::from_mins(10));
         }
     }
 

@@ -55,9 +55,9 @@ impl AfterRestore {
         let note =
             self.generations.restore_note().unwrap_or(RestoreNote { generation: now, ..Default::default() });
         let note = RestoreNote { generation: note.generation.min(now), ..note };
-        let (troubles, parent) = (&projector.measures().troubles, fence.generation());
+        let (health_issues, parent) = (&projector.measures().health_issues, fence.generation());
         let usual = || "it was restored from a backup, and is contacting the other nodes".to_owned();
-        troubles.set(&RESTORE_WAITS, Some(usual()));
+        health_issues.set(&RESTORE_WAITS, Some(usual()));
         let (mut responsible_since, mut chosen) = (None, None);
         let repeater = Repeater {
             generations: &self.generations,
@@ -76,7 +76,7 @@ impl AfterRestore {
             let obstacle = peers.obstacle();
             fence.selections.set_complete(obstacle.is_none());
             self.allow_election(obstacle.is_none() && !peers.is_any_longer);
-            troubles.set(&RESTORE_WAITS, Some(obstacle.unwrap_or_else(usual)));
+            health_issues.set(&RESTORE_WAITS, Some(obstacle.unwrap_or_else(usual)));
             responsible_since = self.is_responsible().then(|| responsible_since.unwrap_or_else(Instant::now));
             let is_due =
                 responsible_since.is_some_and(|it| self.raft.is_leader() || it.elapsed() >= FOLLOWER_WAITS);
@@ -92,7 +92,7 @@ impl AfterRestore {
         self.allow_election(true);
         repeater.run().await;
         fence.propose_takeover(self.generations.takeover(parent, &note).await);
-        troubles.set(&RESTORE_WAITS, None);
+        health_issues.set(&RESTORE_WAITS, None);
         if let Err(error) =
             fence.save().await.and_then(|()| disk.remove(&config.data_directory.join(RESTORED_FILE)))
         {

@@ -153,7 +153,7 @@ mod tests {
         switch.compare(2, &every(3), &theirs);
         assert!(switch.is_running());
         switch.compare(2, &every(1), &theirs);
-        assert!(matches!(switch.now(), Automation::Stopped { peer: 2, index: 128, .. }));
+        std::assert_matches!(switch.now(), Automation::Stopped { peer: 2, index: 128, .. });
     }
 
     #[test]

@@ -30,9 +30,9 @@ pub fn founding_events(
         let (by, reason) = (BY.to_owned(), REASON.to_owned());
         events.push(PoliciesAdopted { text: policy::SHIPPED.to_owned(), by, reason }.into());
     }
-    if adopt_shipped && fold.scenarios().is_none() {
+    if adopt_shipped && fold.rules().is_none() {
         let (by, reason) = (BY.to_owned(), REASON.to_owned());
-        events.push(ScenariosAdopted { text: projector::scenario::shipped().text(), by, reason }.into());
+        events.push(ScenariosAdopted { text: projector::rule::shipped().text(), by, reason }.into());
     }
     events
 }

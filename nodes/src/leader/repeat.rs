@@ -69,7 +69,7 @@ impl Repeater<'_> {
             };
             if let Some(what) = obstacle {
                 let text = format!("it was restored from a backup, and is waiting for {what}");
-                projector.measures().troubles.set(&RESTORE_WAITS, Some(text));
+                projector.measures().health_issues.set(&RESTORE_WAITS, Some(text));
             } else if self.raft.is_leader() || progress.1.elapsed() >= FOLLOWER_WAITS {
                 self.propose_all(&changes).await;
             }

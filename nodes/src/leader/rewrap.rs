@@ -25,7 +25,7 @@ pub const REST: Duration = Duration::from_millis(100);
 pub const AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// The pause after a full pass. A member with the older keyring may since have wrapped another secret under the old
 /// key.
-pub const FROM_THE_FIRST_AFTER: Duration = Duration::from_secs(600);
+pub const FROM_THE_FIRST_AFTER: Duration = Duration::from_mins(10);
 
 pub struct Rewrapper {
     pub keyring: SharedKeyring,

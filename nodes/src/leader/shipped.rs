@@ -8,7 +8,7 @@ use events::vocabulary::{
 };
 use projector::policy::{self, Policy};
 use projector::released::{Released, example_since};
-use projector::scenario::{Scenario, ScenarioSet, shipped};
+use projector::rule::{Rule, RuleSet, shipped};
 use projector::{PoliciesView, Projector, SNAPSHOT_VERSION};
 use toml_edit::DocumentMut;
 
@@ -21,12 +21,12 @@ const PARTIAL_REASON: &str = "unedited defaults follow this version";
 pub(super) fn with_adoptions(projector: &Projector, raised: LevelRaised) -> Vec<Event> {
     let (level, policies) = (projector.level_in_force(), projector.policies());
     let mut adoptions: Vec<(WriteSubject, Event)> = Vec::new();
-    if let Some((adopted, active)) = projector.adoption().zip(projector.scenarios()) {
+    if let Some((adopted, active)) = projector.adoption().zip(projector.rules()) {
         let past = Past::of(level, &adopted.by, &adopted.reason);
         let set = updated_rules(active, policies.as_ref().map_or(&[], |it| &it.policies), past);
         if set != *active && !set.is_empty() {
             let event = ScenariosAdopted { text: set.text(), by: BY.into(), reason: past.reason() };
-            adoptions.push((WriteSubject::Scenarios, event.into()));
+            adoptions.push((WriteSubject::Rules, event.into()));
         }
     }
     if let Some(active) = &policies {
@@ -92,19 +92,19 @@ impl Past {
 }
 
 /// An update is left out if it would exceed a limit, or form a cycle with the operator's rules.
-fn updated_rules(active: &ScenarioSet, policies: &[Policy], past: Past) -> ScenarioSet {
+fn updated_rules(active: &RuleSet, policies: &[Policy], past: Past) -> RuleSet {
     let shipped = shipped();
-    let is_needed = |rule: &Scenario| {
-        policies.iter().flat_map(|policy| policy.scenarios.iter().flatten()).any(|name| *name == rule.name)
+    let is_needed = |rule: &Rule| {
+        policies.iter().flat_map(|policy| policy.rules.iter().flatten()).any(|name| *name == rule.name)
             || example_since(rule).is_some_and(|level| !past.predates(level))
     };
     let is_withdrawn =
-        |rule: &&Scenario| shipped.get(&rule.name).is_none() && rule.is_released() && !is_needed(rule);
+        |rule: &&Rule| shipped.get(&rule.name).is_none() && rule.is_released() && !is_needed(rule);
     let withdrawn = Vec::from_iter(active.iter().filter(is_withdrawn).map(|rule| rule.name.clone()));
     let updates = past.updates(&Vec::from_iter(active.iter()), shipped.iter());
     updates.into_iter().fold(active.without(&withdrawn), |set, rule| {
         let others = set.without(std::slice::from_ref(&rule.name));
-        ScenarioSet::read_adopted(&(others.text() + &rule.text())).unwrap_or(set)
+        RuleSet::read_adopted(&(others.text() + &rule.text())).unwrap_or(set)
     })
 }
 

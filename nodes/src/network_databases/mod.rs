@@ -8,7 +8,7 @@ use events::vocabulary::network::{NetworkFacts, NetworkKind};
 use maxminddb::Reader;
 use nodes_api::health_issues::NETWORK_DATABASE_UNUSABLE;
 use parking_lot::{Mutex, RwLock};
-use projector::scenario::AvailableFacts;
+use projector::rule::AvailableFacts;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt as _;
@@ -101,7 +101,7 @@ impl NetworkDatabases {
             let problems = tokio::task::spawn_blocking(move || databases.reload()).await;
             let problems = problems.unwrap_or_else(|error| vec![error.to_string()]);
             measures
-                .troubles
+                .health_issues
                 .set(&NETWORK_DATABASE_UNUSABLE, (!problems.is_empty()).then(|| problems.join("; ")));
             tokio::time::sleep(CHECK_EVERY).await;
         }
@@ -184,7 +184,7 @@ mod tests {
             });
             assert!(databases.reload().is_empty());
             let available = AvailableFacts { login_addresses: true, ..databases.available_facts() };
-            let rules = projector::scenario::shipped();
+            let rules = projector::rule::shipped();
             let missing = rules.iter().flat_map(|rule| {
                 rule.unavailable_facts(&available).into_iter().map(|fact| format!("{} {fact}", rule.name))
             });

@@ -19,7 +19,7 @@ pub(super) async fn run(identity: Option<ArchiveIdentity>, measures: Arc<Measure
             // Retention reports other errors.
             _ => None,
         };
-        measures.troubles.set(&ARCHIVE_MISSING, what);
+        measures.health_issues.set(&ARCHIVE_MISSING, what);
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }

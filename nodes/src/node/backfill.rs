@@ -205,7 +205,7 @@ impl BackfillTask {
         let range = self.gaps.unavailable();
         let what = range
             .map(|(from, through)| format!("it lacks entries {from} to {through}, which no peer can supply"));
-        self.measures.troubles.set(&HISTORY_INCOMPLETE, what);
+        self.measures.health_issues.set(&HISTORY_INCOMPLETE, what);
         range.map(|(from, _)| from)
     }
 

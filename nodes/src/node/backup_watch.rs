@@ -45,7 +45,7 @@ pub(super) async fn run(
         let (data, upload_disk) = (config.data_directory.clone(), disk.clone());
         if let Ok(upload) = blocking(move || LastBackup::read_upload(&*upload_disk, &data)).await {
             let overdue = upload.filter(|it| upload_age.seconds(it, &*clock) > it.max_age_seconds);
-            measures.troubles.set(
+            measures.health_issues.set(
                 &UPLOADS_STOPPED,
                 overdue.map(|it| format!("it has uploaded no backup since {}", it.taken_at)),
             );
@@ -62,7 +62,7 @@ pub(super) async fn run(
             let limit = in_words(last.max_age_seconds);
             format!("its last successful backup was taken at {}, more than {limit} ago", last.taken_at)
         });
-        measures.troubles.set(&BACKUP_OLD, overdue);
+        measures.health_issues.set(&BACKUP_OLD, overdue);
         // If the last backup of all is overdue, BACKUP_OLD says so.
         let is_covered = destinations.last_off_disk.is_some_and(|off_disk| {
             off_disk_age.seconds(&off_disk, &*clock) <= off_disk.max_age_seconds

@@ -37,13 +37,13 @@ fn look(config: &NodeConfig, now: Timestamp, measures: &Measures) {
     let of_cluster = of_cluster(config, &measures.certificates, now);
     let operators = measures.certificates.operators(now).into_iter();
     let of_operators = operators.map(|(name, it)| (format!("the certificate of {name}"), it)).collect();
-    for (trouble, named, nearness) in [
+    for (health_issue, named, nearness) in [
         (&CERTIFICATE_ENDS, &of_cluster, Nearness::WithinMonth),
         (&CERTIFICATE_ENDS_SOON, &of_cluster, Nearness::WithinWeek),
         (&OPERATOR_CERTIFICATE_ENDS, &of_operators, Nearness::WithinMonth),
         (&OPERATOR_CERTIFICATE_ENDS_SOON, &of_operators, Nearness::WithinWeek),
     ] {
-        measures.troubles.set(trouble, in_words(named, nearness, now));
+        measures.health_issues.set(health_issue, in_words(named, nearness, now));
     }
 }
 

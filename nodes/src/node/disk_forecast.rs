@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const LOOK_EVERY: Duration = Duration::from_mins(1);
 const LOOKS_A_DAY: usize = 24 * 60;
 /// The one-hour window detects changes quickly. The one-day window detects a disk that fills in infrequent steps, as an
 /// archive does.
@@ -33,7 +33,7 @@ pub(super) async fn run(config: Arc<NodeConfig>, disk: Arc<dyn Disk>, measures: 
     let archive = async {
         let Some(retention) = &config.retention else { return };
         let tell = |forecast: Option<Forecast>| {
-            measures.troubles.set(&ARCHIVE_FILLING, forecast.map(|it| it.in_words("its archive disk")));
+            measures.health_issues.set(&ARCHIVE_FILLING, forecast.map(|it| it.in_words("its archive disk")));
         };
         watch(|| usable_in(&retention.archive_directory, 0), tell).await;
     };
@@ -46,9 +46,9 @@ fn tell_of_data(measures: &Measures, may_make_room: bool, forecast: Option<Forec
     // While archiving works, the node frees space automatically.
     let makes_room =
         may_make_room && measures.archive.lock().as_ref().is_some_and(|report| report.failure.is_none());
-    for (trouble, is_soon) in [(&DISK_FULL_SOON, true), (&DISK_FILLING, false)] {
+    for (health_issue, is_soon) in [(&DISK_FULL_SOON, true), (&DISK_FILLING, false)] {
         let forecast = forecast.filter(|it| !makes_room && it.is_soon() == is_soon);
-        measures.troubles.set(trouble, forecast.map(|it| it.in_words("its disk")));
+        measures.health_issues.set(health_issue, forecast.map(|it| it.in_words("its disk")));
     }
 }
 
@@ -148,7 +148,13 @@ mod tests {
         let usable = async || Some(451 * GB - began.elapsed().as_secs() / 60 * A_MINUTE);
         let after = async |hours| {
             tokio::time::sleep(Duration::from_hours(hours)).await;
-            measures.troubles.raised().iter().map(|found| found.trouble.code).collect::<Vec<_>>().concat()
+            measures
+                .health_issues
+                .raised()
+                .iter()
+                .map(|found| found.health_issue.code)
+                .collect::<Vec<_>>()
+                .concat()
         };
         let story = async {
             assert_eq!(after(24).await, "");

@@ -32,7 +32,7 @@ impl LoginPressure {
 
     /// Returns a finding if this probe and the previous one both show pressure.
     pub fn observe(&mut self, server: &ServerProbe, now: Instant) -> Option<Finding> {
-        const KEPT_FOR: Duration = Duration::from_secs(60);
+        const KEPT_FOR: Duration = Duration::from_mins(1);
         self.samples.retain(|_, sample| now - sample.at < KEPT_FOR);
         let (id, accepted) = server.accepted.clone()?;
         let last =

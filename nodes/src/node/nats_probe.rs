@@ -19,7 +19,7 @@ use std::time::Duration;
 const PROBE_EVERY: Duration = Duration::from_secs(5);
 /// The server reports each dropped reply, but sends nothing when the permission is restored.
 const DROPS_FOR: Duration = Duration::from_secs(10);
-const FULL_FOR: Duration = Duration::from_secs(60);
+const FULL_FOR: Duration = Duration::from_mins(1);
 const FLOODED_FOR: Duration = Duration::from_secs(30);
 
 /// `logins_per_second` is one server's limit.
@@ -27,18 +27,20 @@ pub(super) async fn run(bus: Arc<dyn Bus>, measures: Arc<Measures>, logins_per_s
     let links = bus.server_links();
     tokio::join!(
         probe_connections(&*bus, &measures, logins_per_second),
-        nats_isolation::run(&links, &measures.troubles)
+        nats_isolation::run(&links, &measures.health_issues)
     );
 }
 
 /// Probes at an interval, and whenever the node's own connection changes.
 async fn probe_connections(bus: &dyn Bus, measures: &Measures, logins_per_second: u32) {
     let mut pressure = LoginPressure::new(logins_per_second);
-    let (mut health, mut failed_before, board) = (bus.health(), false, &measures.troubles);
+    let (mut health, mut failed_before, board) = (bus.health(), false, &measures.health_issues);
     loop {
         let is_away = *health.borrow_and_update() == BusHealth::Disconnected;
         if !is_away {
-            [&NATS_UNREACHABLE, &NATS_UNTRUSTED].into_iter().for_each(|trouble| board.set(trouble, None));
+            [&NATS_UNREACHABLE, &NATS_UNTRUSTED]
+                .into_iter()
+                .for_each(|health_issue| board.set(health_issue, None));
         }
         let probe = async {
             let BusProbe { servers, dropped_answer } = bus.probe().await;
@@ -63,11 +65,12 @@ async fn probe_connections(bus: &dyn Bus, measures: &Measures, logins_per_second
             let found = judge(&servers, is_away);
             // A busy server may miss one probe.
             let is_repeated = std::mem::replace(&mut failed_before, found.is_some());
-            let found = found.filter(|found| is_repeated || *found.trouble != NATS_SERVER_FAILS);
-            for trouble in [&NATS_CERTIFICATE_EXPIRED, &NATS_UNTRUSTED, &NATS_UNREACHABLE, &NATS_SERVER_FAILS]
+            let found = found.filter(|found| is_repeated || *found.health_issue != NATS_SERVER_FAILS);
+            for health_issue in
+                [&NATS_CERTIFICATE_EXPIRED, &NATS_UNTRUSTED, &NATS_UNREACHABLE, &NATS_SERVER_FAILS]
             {
-                let own = found.as_ref().filter(|found| found.trouble == trouble);
-                board.set(trouble, own.map(|found| found.what.clone()));
+                let own = found.as_ref().filter(|found| found.health_issue == health_issue);
+                board.set(health_issue, own.map(|found| found.what.clone()));
             }
             tokio::time::sleep(PROBE_EVERY).await;
         };
@@ -85,7 +88,7 @@ fn judge(servers: &[ServerProbe], is_away: bool) -> Option<Finding> {
     let failed: Vec<_> =
         relevant.filter_map(|server| Some((&server.address, server.outcome.as_ref().err()?))).collect();
     let certificates = || failed.iter().filter_map(|(_, error)| certificate_error(error));
-    let trouble = if failed.is_empty() {
+    let health_issue = if failed.is_empty() {
         return None;
     } else if failed.len() == servers.len() && certificates().any(|error| ended_at(error).is_some()) {
         &NATS_CERTIFICATE_EXPIRED
@@ -100,7 +103,7 @@ fn judge(servers: &[ServerProbe], is_away: bool) -> Option<Finding> {
         Some(end) => format!("{address}: valid until {end}"),
         None => format!("{address}: {error}"),
     });
-    Some(trouble.because(format!("{} ({})", trouble.cause, each.collect::<Vec<_>>().join("; "))))
+    Some(health_issue.because(format!("{} ({})", health_issue.cause, each.collect::<Vec<_>>().join("; "))))
 }
 
 fn is_full(server: &ServerProbe) -> bool {
@@ -142,7 +145,8 @@ mod tests {
         let expired = || with(CertificateError::ExpiredContext { time: at(9), not_after: at(7) });
         let (foreign, down) =
             (|| with(CertificateError::UnknownIssuer), || server(Some(io::ErrorKind::TimedOut.into())));
-        let code = |servers: &[ServerProbe], is_away| judge(servers, is_away).map(|found| found.trouble.code);
+        let code =
+            |servers: &[ServerProbe], is_away| judge(servers, is_away).map(|found| found.health_issue.code);
         assert_eq!(code(&[server(None)], false), None);
         assert_eq!(code(&[expired(), down()], false), Some("NATS_CERTIFICATE_EXPIRED"));
         assert_eq!(code(&[expired(), server(None)], false), Some("NATS_SERVER_FAILS"));

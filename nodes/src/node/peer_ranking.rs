@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// The pause before a history is fetched for the third time; it doubles each time after that.
 const REST_MIN: Duration = Duration::from_secs(30);
-const REST_MAX: Duration = Duration::from_secs(60 * 60);
+const REST_MAX: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Default)]
 pub(super) struct PeerRanking {

@@ -17,10 +17,10 @@ use tokio::sync::watch;
 
 /// The polling interval for Raft's newest snapshot, and the backoff after a failure.
 const COPY_EVERY: Duration = Duration::from_secs(10);
-const AFTER_FAILURE: Duration = Duration::from_secs(10 * 60);
+const AFTER_FAILURE: Duration = Duration::from_mins(10);
 /// Maintenance of older replay snapshots is delayed until the node is in service, and then runs daily.
-const UPKEEP_FIRST_AFTER: Duration = Duration::from_secs(60);
-const UPKEEP_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
+const UPKEEP_FIRST_AFTER: Duration = Duration::from_mins(1);
+const UPKEEP_EVERY: Duration = Duration::from_hours(24);
 /// The frontier at the end of a snapshot is shorter than this, in bytes.
 const FRONTIER_BYTES_MAX: usize = 4096;
 

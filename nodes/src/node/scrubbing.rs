@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 /// The time between two checks.
-const AGAIN_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
+const AGAIN_AFTER: Duration = Duration::from_hours(24);
 /// The maximum number of consecutive repair-and-recheck cycles, so that a failing disk cannot keep this task busy
 /// forever.
 const MENDS_MAX: u32 = 3;

@@ -35,7 +35,7 @@ impl SegmentWatch {
                 self.scrub_now.notify_one();
             }
             let what = missing.as_ref().map(|file| format!("{} is missing from its log", file.display()));
-            self.measures.troubles.set(&LOG_FILES_MISSING, what);
+            self.measures.health_issues.set(&LOG_FILES_MISSING, what);
             reported = missing;
         }
     }

@@ -13,7 +13,7 @@ const REST_RATIO: u32 = 9;
 /// The pause between two checks is this many times as long as a check, within the two limits below.
 const PAUSE_RATIO: u32 = 100;
 const PAUSE_MIN: Duration = Duration::from_secs(10);
-const PAUSE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+const PAUSE_MAX: Duration = Duration::from_hours(24);
 
 /// Sets damaged files aside, which logs them, and calls `rebuild`. Never returns.
 pub(super) async fn run<Owner: Send + Sync + 'static, Rebuilt: Future<Output = ()>>(

@@ -21,9 +21,9 @@ const READ_FOR: Duration = Duration::from_secs(10);
 /// Seconds of pause for each second of hashing, so that ingest is not disturbed.
 const REST_RATIO: u32 = 3;
 /// A hole that could not be filled is tried again after this time.
-const HOLES_AGAIN_AFTER: Duration = Duration::from_secs(60);
+const HOLES_AGAIN_AFTER: Duration = Duration::from_mins(1);
 /// The time between two checks of all files.
-const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
+const CHECK_AGAIN_AFTER: Duration = Duration::from_hours(24);
 
 pub(super) struct TreeIndexer {
     pub index: TreeIndex,

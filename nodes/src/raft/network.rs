@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// The timeout for a peer to install a snapshot of the largest fleet. If the peer dies meanwhile, the connection
 /// breaks.
-const INSTALL_WITHIN: Duration = Duration::from_secs(600);
+const INSTALL_WITHIN: Duration = Duration::from_mins(10);
 
 /// Makes a client per peer.
 pub struct Network {

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Purging stops waiting for a member that has made no progress for this long.
-const STILL_MAX: Duration = Duration::from_secs(120);
+const STILL_MAX: Duration = Duration::from_mins(2);
 /// Purging also stops waiting for a member that is further behind than this, since opening the log reads every unpurged
 /// entry.
 const HELD_ENTRIES_MAX: u64 = 2_000_000;

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 /// The pause after the first skipped snapshot; it doubles each time.
 const REST_MIN: Duration = Duration::from_secs(1);
-const REST_MAX: Duration = Duration::from_secs(5 * 60);
+const REST_MAX: Duration = Duration::from_mins(5);
 
 /// Clones share it.
 #[derive(Clone)]

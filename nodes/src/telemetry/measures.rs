@@ -24,7 +24,7 @@ use std::time::Instant;
 #[derive(Debug)]
 pub struct Measures {
     /// The health issues that the node's components detected.
-    pub troubles: HealthBoard,
+    pub health_issues: HealthBoard,
     pub disk_calls: DiskCalls,
     pub certificates: SeenCertificates,
     /// `None` without NATS auth callout.
@@ -92,7 +92,7 @@ impl Measures {
 impl Default for Measures {
     fn default() -> Self {
         Measures {
-            troubles: HealthBoard::default(),
+            health_issues: HealthBoard::default(),
             disk_calls: DiskCalls::default(),
             certificates: SeenCertificates::default(),
             authorizers: Arc::default(),

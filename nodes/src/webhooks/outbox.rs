@@ -25,9 +25,9 @@ use tokio::time::Instant;
 
 /// The initial and maximum delays of the exponential backoff.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
-const RETRY_MAX: Duration = Duration::from_secs(300);
+const RETRY_MAX: Duration = Duration::from_mins(5);
 /// A receiver that returned 410 is retried after this time.
-const GONE_FOR: Duration = Duration::from_secs(24 * 3600);
+const GONE_FOR: Duration = Duration::from_hours(24);
 /// The maximum number of pending events in memory. Later ones wait in the feed or the log.
 const WAITING_MAX: usize = 65_536;
 /// The maximum number of events of one type to try when nothing else worked, since the receiver may reject only the

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// Backups omit temporary files, and a node removes them when it starts.
 const REQUEST_FILE: &str = "check-requested.tmp";
 /// Enough to check and write the snapshot of a million devices.
-const REPLACED_WITHIN: Duration = Duration::from_secs(120);
+const REPLACED_WITHIN: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl SnapshotFiles {

@@ -98,7 +98,7 @@ async fn a_repeated_answered_activation_costs_no_p384_no_log_entry_and_no_rate_l
     let ticket = terminal.hello(&world).await;
     let rekey = terminal.seal_activation(&world, &ticket, &terminal.activation_body(None));
     let (_, answer) = terminal.ask_activation(&world, &rekey).await;
-    assert!(matches!(answer, Answer::Granted(_)), "the terminal's own tokens are there: {answer:?}");
+    std::assert_matches!(answer, Answer::Granted(_), "the terminal's own tokens are there: {answer:?}");
 }
 
 #[tokio::test]
@@ -119,7 +119,7 @@ async fn duplicate_activations_in_flight_are_decrypted_once_and_all_answered_reg
         let sealed = answered(inbox).await;
         let answer =
             protocol::envelope::open_activation_answer(&prepared.exporter, message, &sealed).unwrap();
-        assert!(matches!(answer.1, Answer::Granted(_)), "{answer:?}");
+        std::assert_matches!(answer.1, Answer::Granted(_), "{answer:?}");
     }
     assert_eq!(world.nodes[0].ingress.counters().p384, 2, "one to open, one to sign");
     assert_eq!(activations(&world), 1);
@@ -159,7 +159,7 @@ async fn rule_16_every_refused_code_gets_the_same_response_and_is_counted() {
     let code = world.sell_code();
     let ticket = owner.hello(&world).await;
     let prepared = owner.seal_activation(&world, &ticket, &owner.activation_body(Some(code.clone())));
-    assert!(matches!(owner.ask_activation(&world, &prepared).await.1, Answer::Granted(_)));
+    std::assert_matches!(owner.ask_activation(&world, &prepared).await.1, Answer::Granted(_));
     let unknown = ActivationCode::generate(&mut rng());
     for refused in [unknown, code] {
         let ticket = guesser.hello(&world).await;
@@ -328,7 +328,7 @@ async fn rule_25_other_hardware_is_refused_and_reported_by_component() {
     };
     let ticket = terminal.hello(&world).await;
     let prepared = terminal.seal_activation(&world, &ticket, &body);
-    assert!(matches!(terminal.ask_activation(&world, &prepared).await.1, Answer::Granted(_)));
+    std::assert_matches!(terminal.ask_activation(&world, &prepared).await.1, Answer::Granted(_));
     let named = world.events().into_iter().find_map(|event| match event {
         Event::DeviceActivated(activated) => Some(activated.mismatched),
         _ => None,

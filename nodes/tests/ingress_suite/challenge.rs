@@ -226,7 +226,7 @@ async fn a_sender_without_the_record_cannot_answer_a_challenge() {
     message[half..].copy_from_slice(&forged[begin..]);
     for message in [forged, message] {
         let answer = pair.world.ask(UpKind::Activation, "stranger", &pair.terminal.name(), message).await;
-        assert!(matches!(reason(&answer), RejectionReason::NotAuthentic | RejectionReason::Malformed));
+        std::assert_matches!(reason(&answer), RejectionReason::NotAuthentic | RejectionReason::Malformed);
     }
     let (honest, copy) = pair.beat().await;
     assert_eq!((honest.asks, copy.asks), (asked(), asked()));

@@ -57,7 +57,7 @@ async fn an_attacker_cannot_wrap_a_captured_request_with_their_own_key() {
     let (head, request) = terminal.seal_resume(&live, &terminal.hello(&world).await, 1);
     let wrapped = signed(&PreSharedKey::from_bytes([5; 48]), &SoftwareKey::from_seed(b"stranger"), &request);
     assert_eq!(reason(&send(&world, &terminal, &wrapped).await), RejectionReason::NotAuthentic);
-    assert!(matches!(terminal.ask_resume(&world, 0, &live, &head, &request).await.1, Answer::Granted(_)));
+    std::assert_matches!(terminal.ask_resume(&world, 0, &live, &head, &request).await.1, Answer::Granted(_));
     assert!(!world.events().iter().any(|event| matches!(event, Event::HardwareKeyProven(_))));
 }
 

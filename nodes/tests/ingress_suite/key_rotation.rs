@@ -103,7 +103,7 @@ async fn a_ticket_is_valid_until_its_key_is_retired() {
     let (terminal, live) = active(&mut world).await;
     let (head, resume) = terminal.seal_resume(&live, &terminal.hello(&world).await, 2);
     world.change_keyring(rotate);
-    assert!(matches!(terminal.ask_resume(&world, 0, &live, &head, &resume).await.1, Answer::Granted(_)));
+    std::assert_matches!(terminal.ask_resume(&world, 0, &live, &head, &resume).await.1, Answer::Granted(_));
     world.change_keyring(|keyring| keyring.retire(KeyList::Ticket, 1).unwrap());
     assert_eq!(
         reason(&world.ask(UpKind::Resume, "thief", &terminal.name(), resume).await),

@@ -103,7 +103,7 @@ async fn rule_9_a_node_does_not_refuse_a_code_that_it_may_not_have_applied_yet()
     world.log.catch_up();
     let answer = answered(&mut inbox).await;
     let opened = open_activation_answer(&prepared.exporter, &prepared.message, &answer);
-    assert!(matches!(opened, Ok((_, Answer::Granted(_)))), "{opened:?}");
+    std::assert_matches!(opened, Ok((_, Answer::Granted(_))));
     let charged = |summary: &RejectionSummary| summary.entries.iter().any(|entry| entry.device.is_some());
     assert!(!world.summaries().iter().any(charged), "nobody guessed");
 }

@@ -152,9 +152,9 @@ async fn a_server_with_known_auth_bypasses_is_refused_with_a_specific_error() {
     });
     let bus = NatsBus::connect(&Supervisor::default(), &options(address)).await.unwrap();
     let health = bus.health().borrow().clone();
-    assert!(matches!(&health, BusHealth::Refused(why) if why.contains("old-nats")), "{health:?}");
+    std::assert_matches!(&health, BusHealth::Refused(why) if why.contains("old-nats"));
     let refused = bus.subscribe("muster.>", "muster-nodes").await.err().expect("no group is joined there");
-    assert!(matches!(&refused, BusError::ServerTooOld { server, .. } if server == "old-nats"), "{refused}");
+    std::assert_matches!(&refused, BusError::ServerTooOld { server, .. } if server == "old-nats", "{refused}");
     drop(old_server.await.unwrap());
 }
 
@@ -292,7 +292,7 @@ async fn a_refused_login_is_logged_and_repeated_until_it_succeeds() {
         .await
         .unwrap();
     let health = bus.health().borrow().clone();
-    assert!(matches!(&health, BusHealth::Refused(why) if why.contains("login")), "{health:?}");
+    std::assert_matches!(&health, BusHealth::Refused(why) if why.contains("login"));
     std::fs::write(server.folder.path().join("nats.conf"), CONFINED).unwrap();
     server.restart().await;
     until_health(&bus, BusHealth::Connected).await;

@@ -215,7 +215,7 @@ async fn duplicate_resumes_in_flight_are_proposed_once_and_all_answered() {
     for inbox in &mut inboxes {
         let sealed = answered(inbox).await;
         let answer = protocol::envelope::open_resume_answer(&live.secret, &head, &message, &sealed).unwrap();
-        assert!(matches!(answer.1, Answer::Granted(_)), "{answer:?}");
+        std::assert_matches!(answer.1, Answer::Granted(_), "{answer:?}");
     }
     assert_eq!(resumes(&world), 1);
 }

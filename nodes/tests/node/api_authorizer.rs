@@ -6,8 +6,8 @@ use crate::support::served::{Served, served, token_of};
 use events::ids::DeviceId;
 use events::vocabulary::{ConnectionSeen, Event, LevelRaised};
 use nodes_api::roles::AccessRole;
-use nodes_api::{Done, Policies, ScenariosInForce};
-use projector::scenario::shipped;
+use nodes_api::{Done, Policies, RulesInForce};
+use projector::rule::shipped;
 use projector::{Projector, policy};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -150,7 +150,7 @@ async fn viewers_behind_an_untrusted_cdn_are_a_health_issue_and_sharing_viewers_
         }));
         let body = json!({ "instance": "edge", "window_seconds": 30, "sessions": sessions, "violations": violations });
         assert_eq!(report(&served, &body).await.0, StatusCode::OK);
-        let issues = served.get::<nodes_api::Status>("/v1/status").await.troubles;
+        let issues = served.get::<nodes_api::Status>("/v1/status").await.health_issues;
         issues.into_iter().find(|issue| issue.code == "CLIENT_ADDRESSES_HIDDEN")
     };
     assert!(issue(8, 8, &home).await.is_none(), "they play at home");
@@ -171,7 +171,7 @@ async fn a_request_without_a_user_agent_gets_the_policies_and_rules_as_adopted()
     served.http = client.build().unwrap();
     let _: Done = served.done("/v1/scenarios", &signed(&shipped().text())).await;
     assert_eq!(served.get::<Policies>("/v1/policies").await.adopted.unwrap().text, policy::SHIPPED);
-    assert_eq!(served.get::<ScenariosInForce>("/v1/scenarios").await.adopted.unwrap().text, shipped().text());
+    assert_eq!(served.get::<RulesInForce>("/v1/scenarios").await.adopted.unwrap().text, shipped().text());
     let report: Value = served.done("/v1/scenarios/back-test", &json!({ "policies": policy::SHIPPED })).await;
     assert!(report["scenarios"].as_array().unwrap().iter().any(|rule| rule["group_by"] == "customer"));
 }

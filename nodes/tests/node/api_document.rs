@@ -123,7 +123,7 @@ async fn every_response_matches_the_openapi_document() {
     get("/v1/devices/{id}/story/whole", &format!("/v1/devices/{id}/story/whole")).await;
     get("/v1/licenses/{id}", &format!("/v1/licenses/{license}")).await;
     get("/v1/devices/{id}", "/v1/devices/dev_nope").await;
-    // By id and by code; a result has another shape than the finding of a scenario.
+    // By id and by code; a result has another shape than the finding of a rule.
     get("/v1/search", &format!("/v1/search?words={id}")).await;
     post("/v1/codes/find", "/v1/codes/find", json!({ "code": code.to_string() })).await;
     get("/v1/devices", "/v1/devices?limit=0").await;

@@ -32,16 +32,16 @@ pub(crate) async fn faulty_app(count: u32) -> Served {
     let served = served().await;
     let devices = fleet(&served, count).await;
     served.members.core(1).proposer().propose_events(&activations(&devices)).await.unwrap();
-    let scenario = |(name, kind)| {
+    let rule = |(name, kind)| {
         format!(
             "[scenario.{name}]\nstatus = \"stable\"\non = \"service_rate_limited\"\ngroup_by = \"device\"\n\
                  capacity = 0\nleak_every = \"5m\"\nraises = \"{kind}\"\n"
         )
     };
-    let scenarios = [("service-flood", "flood"), (RULE, "zombie")].map(scenario).concat();
+    let rules = [("service-flood", "flood"), (RULE, "zombie")].map(rule).concat();
     let policies =
         "[policy.abuse]\nwhen = { flag = [\"clone\", \"zombie\"] }\nladder = [{ restrict = \"1h\" }]\n";
-    for (path, text) in [("/v1/scenarios", scenarios.as_str()), ("/v1/policies", policies)] {
+    for (path, text) in [("/v1/scenarios", rules.as_str()), ("/v1/policies", policies)] {
         let _: Done = served.done(path, &json!({ "text": text, "by": "kim", "reason": "a test" })).await;
     }
     for some in devices.chunks(100) {
@@ -65,7 +65,7 @@ pub(crate) async fn request(served: &Served, decision: &str) -> Value {
 async fn assert_stopped(served: &Served, is_stopped: bool) {
     let status: Status = served.get("/v1/status").await;
     assert_eq!(status.stopped_parts.iter().any(|part| part.rule.as_deref() == Some(RULE)), is_stopped);
-    assert_eq!(json!(status.troubles).to_string().contains("BREAKER_OPEN"), is_stopped);
+    assert_eq!(json!(status.health_issues).to_string().contains("BREAKER_OPEN"), is_stopped);
     let metrics = served.asked(TOKEN, "/metrics").await.1;
     assert!(
         metrics

@@ -190,7 +190,7 @@ async fn a_reissued_license_gets_a_new_code_and_used_or_mistyped_codes_are_refus
     let body = json!({ "code": fresh(), "reason": "lost its state" });
     let reissued = sold.done("reissue", &body).await;
     assert!(!reissued.duplicate);
-    assert!(matches!(reissued.license.moves[0].what, LicenseMove::Reissued { .. }));
+    std::assert_matches!(reissued.license.moves[0].what, LicenseMove::Reissued { .. });
     assert!(sold.done("reissue", &body).await.duplicate);
 
     let issue = json!({

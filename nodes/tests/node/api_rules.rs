@@ -6,15 +6,15 @@ use crate::support::served::{Served, served, served_under, served_with};
 use events::ids::{DeviceId, LogIndex};
 use events::vocabulary::LevelRaised;
 use events::vocabulary::shared::FlagKind;
-use nodes_api::{Done, FlagPage, RefusalCode, ScenarioReport, ScenarioStanding, ScenariosInForce};
-use projector::scenario::Status;
+use nodes_api::{Done, FlagPage, RefusalCode, RuleReport, RuleStanding, RulesInForce};
+use projector::rule::Status;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 const RULE: &str = "on = \"code_refused\"\ngroup_by = \"source\"\ncapacity = 5\nleak_every = \"2h\"\n\
                     raises = \"code_bruteforce\"\n";
 
-fn scenario(name: &str, status: &str) -> String {
+fn rule_text(name: &str, status: &str) -> String {
     format!("[scenario.{name}]\nstatus = \"{status}\"\n{RULE}")
 }
 
@@ -31,8 +31,8 @@ async fn cloned(served: &Served) -> DeviceId {
     device.id()
 }
 
-async fn proof_of_clones(served: &Served) -> ScenarioStanding {
-    let said: ScenariosInForce = served.get("/v1/scenarios").await;
+async fn proof_of_clones(served: &Served) -> RuleStanding {
+    let said: RulesInForce = served.get("/v1/scenarios").await;
     said.proven.into_iter().find(|proof| proof.raises == FlagKind::Clone).unwrap()
 }
 
@@ -41,8 +41,8 @@ async fn the_list_names_the_facts_without_which_a_rule_cannot_fire() {
     for (has_callout, expected) in [(false, &["address"][..]), (true, &["country", "network"])] {
         let served = served_under(1, |config| config.nats.gate = has_callout).await;
         fleet(&served, 1).await;
-        let _: Done = served.done("/v1/scenarios", &signed(&projector::scenario::shipped().text())).await;
-        let rules = served.get::<ScenariosInForce>("/v1/scenarios").await.scenarios;
+        let _: Done = served.done("/v1/scenarios", &signed(&projector::rule::shipped().text())).await;
+        let rules = served.get::<RulesInForce>("/v1/scenarios").await.rules;
         let missing = |name| rules.iter().find(|rule| rule.name == name).unwrap().missing_facts.clone();
         assert_eq!(missing("country-hopping"), expected);
         assert!(missing("long-grants").is_empty() && missing("service-simulator").is_empty());
@@ -50,9 +50,9 @@ async fn the_list_names_the_facts_without_which_a_rule_cannot_fire() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_for_an_inactive_scenario_is_refused_with_the_line_and_a_suggested_name() {
+async fn a_policy_for_an_inactive_rule_is_refused_with_the_line_and_a_suggested_name() {
     let served = served().await;
-    let _: Done = served.done("/v1/scenarios", &signed(&scenario("card-farm", "stable"))).await;
+    let _: Done = served.done("/v1/scenarios", &signed(&rule_text("card-farm", "stable"))).await;
     let own = |name: &str| {
         format!("[policy.own]\nladder = [{{ notify = true }}]\nwhen = {{ scenario = \"{name}\" }}\n")
     };
@@ -71,17 +71,17 @@ async fn a_policy_for_an_inactive_scenario_is_refused_with_the_line_and_a_sugges
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_cli_reads_the_scenarios_and_keeps_new_fields_when_it_adds_one() {
+async fn a_released_cli_reads_the_rules_and_keeps_new_fields_when_it_adds_one() {
     let mut served = served().await;
     let projector = served.members.core(1).projector().clone();
-    let _: Done = served.done("/v1/scenarios", &signed(&scenario("old", "stable"))).await;
+    let _: Done = served.done("/v1/scenarios", &signed(&rule_text("old", "stable"))).await;
     served.members.core(1).proposer().propose_events(&[LevelRaised { level: 11 }.into()]).await.unwrap();
     let status: nodes_api::Status = served.get("/v1/status").await;
     assert!(status.harmful_rules[0].starts_with("rule old counts voided"), "{:?}", status.harmful_rules);
 
-    let guesses = scenario("guesses", "stable") + "except = { known = true }\n";
+    let guesses = rule_text("guesses", "stable") + "except = { known = true }\n";
     let _: Done = served.done("/v1/scenarios", &signed(&guesses)).await;
-    let text = |said: ScenariosInForce| said.adopted.unwrap().text;
+    let text = |said: RulesInForce| said.adopted.unwrap().text;
     assert!(text(served.get("/v1/scenarios").await).contains("known"));
 
     let root = reqwest::Certificate::from_pem(served.authority.certificate().as_bytes()).unwrap();
@@ -89,29 +89,25 @@ async fn a_released_cli_reads_the_scenarios_and_keeps_new_fields_when_it_adds_on
     served.http = nameless.build().unwrap();
     let read = text(served.get("/v1/scenarios").await);
     assert!(read.contains("[scenario.guesses]") && !read.contains("known"), "{read}");
-    let _: Done = served.done("/v1/scenarios", &signed(&(read + &scenario("more", "experimental")))).await;
+    let _: Done = served.done("/v1/scenarios", &signed(&(read + &rule_text("more", "experimental")))).await;
     let in_force = projector.read(|fold| fold.adoption().unwrap().text);
     assert!(in_force.contains("[scenario.more]") && in_force.contains("known = [true]"), "{in_force}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scenario_check_lists_the_matching_policies_and_those_that_would_match_nothing() {
+async fn a_rule_check_lists_the_matching_policies_and_those_that_would_match_nothing() {
     let served = served().await;
-    let both = scenario("a", "experimental") + &scenario("b", "stable");
+    let both = rule_text("a", "experimental") + &rule_text("b", "stable");
     let _: Done = served.done("/v1/scenarios", &signed(&both)).await;
     let policies = "[policy.own]\nwhen = { scenario = \"b\" }\nladder = [{ notify = true }]\n\
                     [policy.all]\nwhen = { flag = \"code_bruteforce\" }\nladder = [{ notify = true }]\n";
     let _: Done = served.done("/v1/policies", &signed(policies)).await;
-    let text = json!({ "text": scenario("a", "stable") });
-    let report: ScenarioReport = served.done("/v1/scenarios/check", &text).await;
+    let text = json!({ "text": rule_text("a", "stable") });
+    let report: RuleReport = served.done("/v1/scenarios/check", &text).await;
     assert_eq!(report.answered_by, [("a".to_owned(), vec!["all".to_owned()])].into());
     assert_eq!((report.idle_policies, report.preview.devices), (vec!["own".to_owned()], 0));
-    let said: ScenariosInForce = served.get("/v1/scenarios").await;
-    assert_eq!(
-        (said.scenarios.len(), said.scenarios[0].status),
-        (2, Status::Experimental),
-        "nothing changed"
-    );
+    let said: RulesInForce = served.get("/v1/scenarios").await;
+    assert_eq!((said.rules.len(), said.rules[0].status), (2, Status::Experimental), "nothing changed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,12 +117,12 @@ async fn an_unknown_name_is_reported_before_a_rule_or_an_exception_silently_matc
     let lots: Value = served.get("/v1/lots").await;
     let known = lots["lots"][0]["lot"].as_str().unwrap();
     let rule = |lot: &str| {
-        let rule = scenario("a", "stable").replace("\"source\"", "\"lot\"");
+        let rule = rule_text("a", "stable").replace("\"source\"", "\"lot\"");
         json!({ "text": format!("{rule}where = {{ lot = \"{lot}\" }}\n") })
     };
-    let report: ScenarioReport = served.done("/v1/scenarios/check", &rule(known)).await;
+    let report: RuleReport = served.done("/v1/scenarios/check", &rule(known)).await;
     assert!(report.unknown_names.is_empty());
-    let report: ScenarioReport = served.done("/v1/scenarios/check", &rule("lot_g40r40g")).await;
+    let report: RuleReport = served.done("/v1/scenarios/check", &rule("lot_g40r40g")).await;
     assert_eq!(report.unknown_names["a"], ["the cluster knows no lot lot_g40r40g"]);
 
     let allow = |subject: &str, until: Value| json!({ "subject": subject, "until": until, "by": "kim", "reason": "our bench" });
@@ -182,11 +178,11 @@ async fn flags_since_a_log_index_are_those_changed_since_then_and_show_which_wer
 async fn a_back_test_refused_for_too_many_devices_lists_the_alternatives() {
     let served = served_with(|api| api.limits.whole_story_devices = 0).await;
     cloned(&served).await;
-    let text = json!({ "text": scenario("a", "stable") });
+    let text = json!({ "text": rule_text("a", "stable") });
     let (status, refusal) = served.refused("/v1/scenarios/back-test", &text).await;
     assert_eq!((status, refusal.code), (StatusCode::CONFLICT, RefusalCode::Declined));
     for way in ["--data DIR", "--skip-tests", "experimental"] {
         assert!(refusal.what_to_do.contains(way), "{refusal:?}");
     }
-    let _: Done = served.done("/v1/scenarios", &signed(&scenario("a", "stable"))).await;
+    let _: Done = served.done("/v1/scenarios", &signed(&rule_text("a", "stable"))).await;
 }

@@ -42,7 +42,7 @@ async fn a_proven_clone_is_restricted_by_a_command_from_the_leader() {
         let causes: Vec<Cause> = core
             .projector()
             .read(|fold| fold.operations().map(|operation| operation.cause.clone()).collect());
-        assert!(matches!(causes[..], [Cause::Flag(_)]), "ordered once, by policy: {causes:?}");
+        std::assert_matches!(causes[..], [Cause::Flag(_)], "ordered once, by policy: {causes:?}");
     }
 }
 

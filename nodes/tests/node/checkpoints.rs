@@ -123,8 +123,9 @@ async fn a_checkpoint_with_a_different_root_stops_automation_on_every_member_who
         assert_eq!((difference.checkpoint.size, difference.checkpoint.root), (altered.size, altered.root));
     }
     let refused = members.core(1).checkpoint_signer().checkpoint().await;
-    assert!(
-        matches!(refused, Err(SignCheckpointError::LogDiffers)),
+    std::assert_matches!(
+        refused,
+        Err(SignCheckpointError::LogDiffers),
         "a log that is disputed is not signed again: {refused:?}"
     );
 }
@@ -140,7 +141,7 @@ async fn a_checkpoint_that_the_clusters_key_did_not_sign_stops_automation() {
         signature: vec![1; 100],
     };
     for automation in automation_after(&members, event).await {
-        assert!(matches!(automation, Automation::CheckpointForged { .. }), "{automation:?}");
+        std::assert_matches!(automation, Automation::CheckpointForged { .. });
     }
 }
 

@@ -23,7 +23,7 @@ async fn rule_10_a_leader_whose_clock_jumps_transfers_leadership_and_logs_no_wro
     let moved =
         wait.metrics(|metrics| metrics.current_leader.is_some_and(|now| now != leader), "another leads");
     moved.await.unwrap();
-    assert!(matches!(members.core(leader).clock_guard().verdict(), ClockVerdict::Off { .. }));
+    std::assert_matches!(members.core(leader).clock_guard().verdict(), ClockVerdict::Off { .. });
     let proposed =
         in_time("a commit", members.core(leader).proposer().propose_events(&[lot_created(2)])).await;
     let stamp = proposed.unwrap().stamp;

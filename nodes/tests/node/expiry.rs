@@ -34,7 +34,7 @@ async fn a_differing_digest_keeps_the_history_and_is_reported() {
     let change = RetentionChange::MaxAge { millis: Some(1_000), delay_millis: 0 };
     let set = RetentionChanged { change, by: "kim".into(), reason: "test".into() };
     let is_blocked =
-        |node| format!("{:?}", members.measures(node).troubles.raised()).contains(EXPIRY_BLOCKED.code);
+        |node| format!("{:?}", members.measures(node).health_issues.raised()).contains(EXPIRY_BLOCKED.code);
     let reported = async {
         while !(1..=3).any(is_blocked) {
             let _unless_it_has_no_leader = core.proposer().propose_events(&[set.clone().into()]).await;
@@ -55,7 +55,7 @@ async fn a_request_for_a_horizon_that_is_not_due_stores_nothing() {
     for _ in 0..3 {
         let request = PeerRequest::History(HistoryRequest::PrepareHorizon { index, stamp });
         let reply = members.transport(leader).call(&to, request, PATIENCE).await.unwrap();
-        assert!(matches!(reply, PeerReply::PreparedHorizon(None)), "{reply:?}");
+        std::assert_matches!(reply, PeerReply::PreparedHorizon(None));
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     assert!(!members.data(follower).join("horizon").exists());

@@ -146,16 +146,16 @@ async fn a_removed_node_is_refused_on_its_open_connection_and_on_every_new_one()
     let ask = async |caller: &TonicTransport| {
         in_time("an answer", caller.call(&node_1.at, PeerRequest::Status, WITHIN)).await
     };
-    assert!(matches!(ask(&caller).await, Ok(PeerReply::Status(_))), "the log may name it already");
+    std::assert_matches!(ask(&caller).await, Ok(PeerReply::Status(_)), "the log may name it already");
 
     let voters = |ids: &[NodeId]| {
         let ids: BTreeSet<NodeId> = ids.iter().copied().collect();
         Membership::new_with_defaults(vec![ids], [])
     };
     node_1.roster.follow(&voters(&[1, 2, 4]), BTreeSet::from([4]));
-    assert!(matches!(ask(&caller).await, Ok(PeerReply::Status(_))), "it is to go, and still a member");
+    std::assert_matches!(ask(&caller).await, Ok(PeerReply::Status(_)), "it is to go, and still a member");
     node_1.roster.follow(&voters(&[1, 2]), BTreeSet::from([4]));
-    assert!(matches!(ask(&caller).await, Ok(PeerReply::Refused(why)) if why.contains("removed")));
+    std::assert_matches!(ask(&caller).await, Ok(PeerReply::Refused(why)) if why.contains("removed"));
     let anew = node_1.caller(&node_1.authority, (CLUSTER, 4), (CLUSTER, 4));
     assert!(ask(&anew).await.is_err());
     assert!(count(&node_1.counters.identities_refused) >= 2);
@@ -166,7 +166,7 @@ async fn a_member_whose_header_claims_another_node_or_cluster_is_refused() {
     let node_1 = node_1().await;
     let as_another = node_1.caller(&node_1.authority, (CLUSTER, 2), (CLUSTER, 3));
     let error = node_1.is_refused(&as_another, &node_1.at).await;
-    assert!(matches!(&error, PeerError::Refused { why, .. } if why.contains("muster-from")), "{error}");
+    std::assert_matches!(&error, PeerError::Refused { why, .. } if why.contains("muster-from"), "{error}");
     assert_eq!(count(&node_1.counters.heads_refused), 1);
 }
 
@@ -176,7 +176,7 @@ async fn a_caller_refuses_a_node_with_the_wrong_name() {
     let caller = node_1.caller(&node_1.authority, (CLUSTER, 2), (CLUSTER, 2));
     let as_node_3 = PeerAddress { node: 3, ..node_1.at.clone() };
     let error = node_1.is_refused(&caller, &as_node_3).await;
-    assert!(matches!(error, PeerError::Unreachable { .. }), "{error}");
+    std::assert_matches!(error, PeerError::Unreachable { .. }, "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

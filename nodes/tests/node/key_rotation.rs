@@ -151,8 +151,8 @@ async fn keys_rotate_on_a_live_cluster_without_history_being_rewritten() {
     assert!(indices.eq(0..history.len() as u64), "no entry is missing");
     let mut lacking = keyring.clone();
     lacking.segment_keys.retain(|key| key.id != 1);
-    assert!(matches!(read(&lacking), Err(StorageError::Key { .. })));
-    assert!(matches!(Leadership::now(members.core(node).raft()), Leadership::Here { .. }));
+    std::assert_matches!(read(&lacking), Err(StorageError::Key { .. }));
+    std::assert_matches!(Leadership::now(members.core(node).raft()), Leadership::Here { .. });
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -125,7 +125,7 @@ async fn a_slow_response_blocks_no_other_on_its_connection() {
         pair.caller.call(&at, PeerRequest::LogStatus, WITHIN).await.unwrap();
     }
     for call in [first, second] {
-        assert!(matches!(in_time("its answer", call).await.unwrap(), Ok(PeerReply::LogRange(_))));
+        std::assert_matches!(in_time("its answer", call).await.unwrap(), Ok(PeerReply::LogRange(_)));
     }
 }
 
@@ -137,17 +137,17 @@ async fn clients_of_a_node_that_stops_are_notified_and_reconnect_when_it_is_back
     let (caller, to) = (pair.caller.clone(), at.clone());
     let waiting = tokio::spawn(async move {
         // Longer than the test's deadline, so the test cannot pass through this timeout.
-        caller.call(&to, PeerRequest::LogRange { from: 1 }, Duration::from_secs(3600)).await
+        caller.call(&to, PeerRequest::LogRange { from: 1 }, Duration::from_hours(1)).await
     });
     service.holds_another().await;
     server.stop().await;
     let error = in_time("word of the stop", waiting).await.unwrap().unwrap_err();
-    assert!(matches!(error, PeerError::Unreachable { node: 1, .. }), "{error}");
+    std::assert_matches!(error, PeerError::Unreachable { node: 1, .. }, "{error}");
 
     let listener = TcpListener::bind(&at.address).await.unwrap();
     let _server = pair.serve(listener, service);
     let answer = in_time("an answer", pair.caller.call(&at, PeerRequest::LogStatus, WITHIN)).await;
-    assert!(matches!(answer, Ok(PeerReply::LogStatus(_))), "{answer:?}");
+    std::assert_matches!(answer, Ok(PeerReply::LogStatus(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,7 +173,7 @@ async fn a_connection_attempt_continues_after_the_call_that_started_it_times_out
     for _ in 0..3 {
         let short = Duration::from_millis(20);
         let error = pair.caller.call(&at, PeerRequest::Status, short).await.unwrap_err();
-        assert!(matches!(error, PeerError::Timeout { .. }), "{error}");
+        std::assert_matches!(error, PeerError::Timeout { .. }, "{error}");
     }
     through.notify_one();
     in_time("an answer", pair.caller.call(&at, PeerRequest::Status, WITHIN)).await.unwrap();

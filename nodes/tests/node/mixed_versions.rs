@@ -113,9 +113,9 @@ async fn beside_a_member_before_the_last_release_a_node_serves_only_its_status_u
     assert!(refusal.message.contains("node 2 runs an older version"), "{refusal:?}");
     let status: Status = served.get("/v1/status").await;
     assert!(
-        status.troubles.iter().any(|issue| issue.code == UPGRADE_INCOMPLETE.code),
+        status.health_issues.iter().any(|issue| issue.code == UPGRADE_INCOMPLETE.code),
         "{:?}",
-        status.troubles
+        status.health_issues
     );
     assert!(members.all().all(|(_, core)| !*core.serving().borrow()), "no node takes messages of terminals");
     assert_eq!(core.projector().read(|state| (state.level_in_force(), state.bans().count())), (10, 0));
@@ -154,7 +154,7 @@ async fn beside_the_last_release_only_new_events_are_refused_and_afterwards_only
     finish_upgrade(members).await;
     forward(members, 4, new()).await.unwrap();
     let refused = forward(members, 5, retired(2)).await.unwrap_err();
-    assert!(matches!(&refused, ProposeError::Malformed { why } if why.contains("RequestKeyed")), "{refused}");
+    std::assert_matches!(&refused, ProposeError::Malformed { why } if why.contains("RequestKeyed"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

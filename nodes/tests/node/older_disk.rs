@@ -126,11 +126,11 @@ async fn a_member_with_a_stale_disk_elects_nobody_while_the_only_other_holder_of
     waits_for(&members, older, holder).await;
     let vote = VoteRequest::new(Vote::new(99, behind), Some(log_id(98, 1_000)));
     let reply = ask(&members, (behind, older), PeerRequest::Vote(vote)).await;
-    assert!(matches!(&reply, PeerReply::Vote(answer) if !answer.vote_granted), "{reply:?}");
+    std::assert_matches!(&reply, PeerReply::Vote(answer) if !answer.vote_granted);
     let vote = Vote::new_committed(99, behind);
     let append = AppendEntriesRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
     let reply = ask(&members, (behind, older), PeerRequest::Append(append)).await;
-    assert!(matches!(reply, PeerReply::Refused(_)), "{reply:?}");
+    std::assert_matches!(reply, PeerReply::Refused(_));
 
     members.open(holder).await;
     all_have(&members, behind, 10).await;

@@ -75,10 +75,8 @@ async fn a_node_whose_scrub_finds_damage_in_the_raft_log_stops_for_repair_at_the
     std::fs::write(&sealed, bytes).unwrap();
     core.run();
     let failed = in_time("the check's word", core.failed()).await;
-    assert!(
-        matches!(&failed, NodeError::Condemned(why) if why.contains("segment-0000000000000001.log")),
-        "{failed}"
-    );
+    std::assert_matches!(&failed, NodeError::Condemned(why) if why.contains("segment-0000000000000001.log"),
+        "{failed}");
 
     // There is no peer to repair from. The next start reports the damage, not a write failure.
     drop(core);
@@ -91,7 +89,7 @@ async fn a_node_whose_scrub_finds_damage_in_the_raft_log_stops_for_repair_at_the
         }
     });
     let again = again.await;
-    assert!(matches!(again, Err(NodeError::Storage(StorageError::Corrupt(_)))), "{:?}", again.err());
+    std::assert_matches!(again, Err(NodeError::Storage(StorageError::Corrupt(_))));
 }
 
 #[tokio::test(flavor = "multi_thread")]

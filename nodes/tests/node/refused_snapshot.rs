@@ -31,8 +31,9 @@ async fn a_snapshot_without_disk_space_is_deferred_and_nothing_is_purged_meanwhi
         })
         .await;
         propose_lots(&members, 1, 5..9).await;
-        assert!(
-            matches!(Leadership::now(members.core(1).raft()), Leadership::Here { .. }),
+        std::assert_matches!(
+            Leadership::now(members.core(1).raft()),
+            Leadership::Here { .. },
             "{why}: raft goes on"
         );
 
@@ -60,7 +61,7 @@ async fn a_disk_failure_during_a_snapshot_stops_the_node_like_a_log_write_failur
     for why in [ErrorKind::Other, ErrorKind::PermissionDenied, ErrorKind::ReadOnlyFilesystem] {
         let (members, _disk) = with_a_refusal(why).await;
         let failed = in_time("the failure", members.core(1).failed()).await;
-        assert!(matches!(failed, NodeError::DiskFailed(_)), "{why}: {failed:?}");
+        std::assert_matches!(failed, NodeError::DiskFailed(_), "{why}: {failed:?}");
         let said = failed.to_string();
         assert!(said.contains("storage failed") && said.contains("snapshot-"), "{said}");
     }

@@ -77,10 +77,10 @@ async fn a_member_with_a_damaged_log_neither_votes_nor_acknowledges_until_repair
     let vote = members.core(leading).raft().metrics().borrow_watched().vote;
     let asks_vote = openraft::Vote::new(vote.leader_id.term + 5, third);
     let reply = ask(third, PeerRequest::Vote(VoteRequest::new(asks_vote, None))).await;
-    assert!(matches!(reply, PeerReply::Refused(_)), "{reply:?}");
+    std::assert_matches!(reply, PeerReply::Refused(_));
     let append = AppendEntriesRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
     let reply = ask(leading, PeerRequest::Append(append)).await;
-    assert!(matches!(reply, PeerReply::Refused(_)), "{reply:?}");
+    std::assert_matches!(reply, PeerReply::Refused(_));
     let PeerReply::LogRange(intact) = ask(third, PeerRequest::LogRange { from: 0 }).await else {
         panic!("what is intact is served")
     };
@@ -276,7 +276,7 @@ async fn a_recovering_member_that_knows_its_vote_unblocks_one_that_needs_replies
     let ask = PeerRequest::LogStatus;
     let to = PeerAddress { node: unsure, address: String::new() };
     let reply = members.transport(sure).call(&to, ask, crate::support::PATIENCE).await.unwrap();
-    assert!(matches!(reply, PeerReply::Refused(_)), "it does not know it itself: {reply:?}");
+    std::assert_matches!(reply, PeerReply::Refused(_), "it does not know it itself: {reply:?}");
     in_time("the repair beside another patient", repair.run()).await.unwrap();
     in_time("the repair of the other", convalescent.run()).await.unwrap();
     for patient in patients {

@@ -325,7 +325,7 @@ async fn a_node_stores_no_snapshot_from_a_sender_that_is_not_the_leader() {
     assert!(response.vote > deposed, "the sender learns that it leads no more");
     let candidate = Vote::new(sent.vote.leader_id.term + 1, sent.leader);
     let reply = sent.send(piece(candidate, 1, 0, TOTAL, &PIECE)).await;
-    assert!(matches!(reply, PeerReply::Refused(_)), "{reply:?}");
+    std::assert_matches!(reply, PeerReply::Refused(_));
     assert!(sent.incoming().is_none());
 }
 
@@ -348,7 +348,7 @@ async fn snapshots_are_received_one_at_a_time_and_staged_encrypted_on_disk() {
     ];
     for request in wrong {
         let reply = sent.send(request).await;
-        assert!(matches!(reply, PeerReply::Refused(_)), "{reply:?}");
+        std::assert_matches!(reply, PeerReply::Refused(_));
     }
     let second = sent.send(piece(sent.vote, 1, SNAPSHOT_CHUNK_BYTES as u64, TOTAL, &PIECE)).await;
     assert_eq!(kept(&second), Some(far), "what was refused disturbed nothing");

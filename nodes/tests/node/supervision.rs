@@ -47,7 +47,7 @@ async fn a_panic_in_the_intake_fails_the_node() {
         bus: Arc::new(PanickingBus(MemBus::new())),
     };
     let node = Node::start(house.config(1), deps).await.unwrap();
-    assert!(matches!(in_time("the node's failure", node.failed()).await, NodeError::Failed(_)));
+    std::assert_matches!(in_time("the node's failure", node.failed()).await, NodeError::Failed(_));
     assert_eq!(supervisor.failed().await, TaskFailure::Panicked("intake"));
     node.stop().await.unwrap();
 }

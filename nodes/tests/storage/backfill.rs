@@ -123,7 +123,7 @@ fn entries_that_are_not_contiguous_or_have_the_wrong_term_are_refused() {
     ends_otherwise.push(entry(0, 14));
     for wrong in [entries(11..13), doubled, backwards, later] {
         let refused = filling.take(gap(10, 19), wrong);
-        assert!(matches!(refused, Err(StorageError::PeersEntry { .. })), "{refused:?}");
+        std::assert_matches!(refused, Err(StorageError::PeersEntry { .. }));
     }
     assert!(filling.take(gap(10, 14), ends_otherwise).is_err());
     assert_eq!(filling.missing_from(gap(10, 19)), Some(10), "nothing of it was kept");

@@ -69,7 +69,7 @@ fn a_bootstrap_file_starts_only_one_log_and_a_wiped_log_is_refused() {
     for path in disk.files() {
         disk.lose(&path);
     }
-    assert!(matches!(open(&disk).err(), Some(StorageError::NoBootstrapFile { node: 1, .. })));
+    std::assert_matches!(open(&disk).err(), Some(StorageError::NoBootstrapFile { node: 1, .. }));
 }
 
 #[test]
@@ -146,19 +146,19 @@ fn a_bootstrap_file_of_another_cluster_node_or_incarnation_is_refused_with_a_spe
     let mine = birth();
     let other = ClusterId::from_bytes([9; 16]);
     let refused = |birth: &BootstrapFile| open(&laid_out(birth)).err();
-    assert!(matches!(
+    std::assert_matches!(
         refused(&BootstrapFile { cluster: other, ..mine.clone() }),
         Some(StorageError::OtherCluster { .. })
-    ));
-    assert!(matches!(
+    );
+    std::assert_matches!(
         refused(&BootstrapFile { node: 2, ..mine.clone() }),
         Some(StorageError::OtherNode { .. })
-    ));
+    );
 
     let disk = laid_out(&mine);
     first_start(&disk).unwrap();
     birth().write_to(&disk, Path::new(DATA)).unwrap();
-    assert!(matches!(open(&disk).err(), Some(StorageError::OtherBootstrapFile { .. })));
+    std::assert_matches!(open(&disk).err(), Some(StorageError::OtherBootstrapFile { .. }));
 
     let disk = MemDisk::default();
     disk.put(&birth_path(), b"{ \"cluster\": 1 }".to_vec());

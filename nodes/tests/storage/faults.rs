@@ -89,7 +89,7 @@ async fn watchers_learn_that_storage_failed() {
 fn an_open_that_cannot_write_fails_and_names_the_file() {
     let disk = MemDisk::with(Faults { capacity: Some(10), ..Faults::default() });
     let error = open(&disk.as_disk()).err().unwrap();
-    assert!(matches!(error, StorageError::Write { offset: 0, .. }));
+    std::assert_matches!(error, StorageError::Write { offset: 0, .. });
     assert!(error.to_string().contains("segment-0000000000000001.log"), "{error}");
 }
 

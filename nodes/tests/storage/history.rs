@@ -150,10 +150,10 @@ fn another_clusters_log_and_a_wrong_keyring_are_refused() {
     let disk = MemDisk::default();
     open(&disk.as_disk()).unwrap().close().unwrap();
     let mut of_another = reader(&disk.as_disk()).of_cluster(ClusterId::from_bytes([1; 16]));
-    assert!(matches!(of_another.next(), Some(Err(StorageError::OtherCluster { .. }))));
+    std::assert_matches!(of_another.next(), Some(Err(StorageError::OtherCluster { .. })));
     let keys = SegmentKeys::new(vec![KeyEncryptionKey::new(9, [9; 32])]).unwrap();
     let mut with_wrong_keys = LogReader::open(disk.as_disk(), PathBuf::from(LOG_DIR), keys).unwrap();
-    assert!(matches!(with_wrong_keys.next(), Some(Err(StorageError::Key { .. }))));
+    std::assert_matches!(with_wrong_keys.next(), Some(Err(StorageError::Key { .. })));
     assert!(with_wrong_keys.next().is_none());
 }
 

@@ -60,7 +60,7 @@ fn a_last_segment_that_is_missing_or_has_a_partial_header_is_refused_and_repaire
     gone.lose(&last);
     for disk in spoilt.chain([gone]) {
         let refused = opened(&disk).err().unwrap();
-        assert!(matches!(&refused, StorageError::Corrupt(damage) if damage.path == last), "{refused}");
+        std::assert_matches!(&refused, StorageError::Corrupt(damage) if damage.path == last, "{refused}");
         let need = noted(&disk.copy());
         assert!(need.tail_is_lost && !need.vote_is_known, "{need:?}");
         repair(&disk, &peer, Some(2));
@@ -85,7 +85,7 @@ fn an_older_copy_of_the_last_segment_is_refused() {
     drop(log);
     disk.tamper(&last, |bytes| *bytes = older);
     let Err(StorageError::Corrupt(damage)) = opened(&disk) else { panic!("an older file was believed") };
-    assert!(matches!(damage.what, CorruptionKind::Generation { .. }), "{damage}");
+    std::assert_matches!(damage.what, CorruptionKind::Generation { .. }, "{damage}");
     assert!(noted(&disk).tail_is_lost);
 }
 
@@ -178,7 +178,7 @@ fn a_repair_marker_with_any_bit_flipped_is_refused_and_kept() {
         disk.tamper(&file(REPAIR_PLAN_FILE), |bytes| bytes[flipped] ^= 1);
         let refused = opened(&disk).err().unwrap();
         let StorageError::Corrupt(damage) = &refused else {
-            assert!(matches!(refused, StorageError::Key { .. }), "{flipped}: {refused}");
+            std::assert_matches!(refused, StorageError::Key { .. }, "{flipped}: {refused}");
             continue;
         };
         assert_eq!((&damage.path, damage.offset), (&file(REPAIR_PLAN_FILE), 0));

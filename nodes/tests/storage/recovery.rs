@@ -94,7 +94,7 @@ fn a_bit_flipped_before_the_last_frame_is_refused_by_file_and_offset() {
         assert_eq!(file, "segment-0000000000000001.log");
         let frame = frames.iter().rev().find(|&&start| start <= flipped as u64).unwrap();
         assert_eq!(offset, *frame, "bit flipped at {flipped}");
-        assert!(matches!(what, CorruptionKind::Frame(_)), "{what:?}");
+        std::assert_matches!(what, CorruptionKind::Frame(_));
         assert_eq!(disk.bytes(&segment(1)).len(), bytes.len(), "nothing was changed");
     }
 }
@@ -135,7 +135,7 @@ fn a_damaged_header_before_frames_is_refused() {
         disk.tamper(&segment(1), |bytes| bytes[flipped] ^= 1);
         let (_, offset, what) = corruption(&disk);
         assert_eq!(offset, 0);
-        assert!(matches!(what, CorruptionKind::Header(_)), "byte {flipped}: {what:?}");
+        std::assert_matches!(what, CorruptionKind::Header(_), "byte {flipped}: {what:?}");
     }
 }
 
@@ -286,7 +286,7 @@ fn another_nodes_data_is_refused() {
     let disk = crashed_log();
     let options = LogOptions { node: 2, ..options(Path::new(LOG_DIR)) };
     let error = open_with(&disk.as_disk(), options).err().unwrap();
-    assert!(matches!(error, StorageError::OtherNode { found: 1, expected: 2, .. }), "{error}");
+    std::assert_matches!(error, StorageError::OtherNode { found: 1, expected: 2, .. }, "{error}");
 }
 
 #[test]

@@ -153,11 +153,11 @@ fn another_clusters_or_nodes_snapshot_is_refused_and_never_skipped() {
         files.load_newest().unwrap_err()
     };
     let other = ClusterId::from_bytes([9; 16]);
-    assert!(matches!(
+    std::assert_matches!(
         load(SnapshotOptions { cluster: other, ..options() }),
         StorageError::OtherCluster { .. }
-    ));
-    assert!(matches!(load(SnapshotOptions { node: 2, ..options() }), StorageError::OtherNode { .. }));
+    );
+    std::assert_matches!(load(SnapshotOptions { node: 2, ..options() }), StorageError::OtherNode { .. });
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn a_snapshot_is_neither_received_nor_built_if_it_would_use_the_space_reserved_f
     assert!(files.spill(name).is_ok(), "it comes in, and is written once more where it is kept");
 
     let (_, files) = with_room(&disk, 5_000);
-    assert!(matches!(files.check_room_for_another(), Err(StorageError::NoRoom { .. })));
+    std::assert_matches!(files.check_room_for_another(), Err(StorageError::NoRoom { .. }));
     let (_, files) = with_room(&disk, 7_000);
     files.check_room_for_another().unwrap();
 }
@@ -292,13 +292,13 @@ async fn a_received_snapshot_is_passed_on_as_its_file_unless_it_was_damaged_mean
     let disk = MemDisk::default();
     let inbound = Inbound::new(Arc::new(SnapshotStore(files(&disk))));
     let Progress::Whole(data) = send(&inbound, || {}).await.unwrap() else { panic!("it is whole") };
-    assert!(matches!(data, SnapshotBytes::OnDisk(_)), "not in memory");
+    std::assert_matches!(data, SnapshotBytes::OnDisk(_), "not in memory");
     assert!(data.whole().unwrap() == [state(1, PIECE_BYTES), state(2, 500)].concat());
 
     let disk = MemDisk::default();
     let inbound = Inbound::new(Arc::new(SnapshotStore(files(&disk))));
     let damage = || disk.tamper(&disk.files()[0], |bytes| bytes[PIECE_BYTES / 2] ^= 1);
     let refused = send(&inbound, damage).await;
-    assert!(matches!(refused, Err(InboundError::Disk(_))), "{refused:?}");
+    std::assert_matches!(refused, Err(InboundError::Disk(_)));
     assert!(disk.files().is_empty(), "it comes again from the beginning");
 }

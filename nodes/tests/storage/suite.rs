@@ -156,5 +156,5 @@ async fn a_damaged_entry_read_by_raft_stops_the_log_for_repair_at_the_next_start
     let mut store = LogStore::new(log.clone());
     assert!(store.limited_get_log_entries(0, 6).await.is_err());
     let ended = log.poison().failed().now_or_never();
-    assert!(matches!(ended, Some(PoisonError::Condemned(_))), "{ended:?}");
+    std::assert_matches!(ended, Some(PoisonError::Condemned(_)));
 }

@@ -16,8 +16,8 @@ use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::Factor;
 use nodes_api::endpoint::Endpoint;
 use nodes_api::{
-    AdoptScenarios, BanSource, CASES_MAX, ClearFlag, DecideCases, DecideFlagGroup, DeviceLabel, Done,
-    DropHeld, HeldStepsAnswer, IncludeLots, LabelUnits, OrderOperation, RefusedStep, ReleaseHeld, SetBreaker,
+    AdoptRules, BanSource, CASES_MAX, ClearFlag, DecideCases, DecideFlagGroup, DeviceLabel, Done, DropHeld,
+    HeldStepsAnswer, IncludeLots, LabelUnits, OrderOperation, RefusedStep, ReleaseHeld, SetBreaker,
     StepDecision, SwitchUpdate, UnbanSource, endpoints,
 };
 use nodes_client::exit::REFUSED;
@@ -26,7 +26,7 @@ use ops_present::output::joined;
 use ops_present::views::cases::{
     PendingDecisions, Selection, group_contents, left_undecided, still_upheld, waiting,
 };
-use ops_present::views::scenarios::{adopted_at, in_force};
+use ops_present::views::rules::{adopted_at, in_force};
 use projector::{CaseStatus, CaseView};
 
 /// The number of concurrent requests for decisions. A node allows each caller only a few.
@@ -55,7 +55,7 @@ pub(super) async fn act(State(console): Shared, Path(what): Path<String>, body: 
         "flag-group" => decide_group(&console, &form).await,
         "held" => held(&console, &form).await.map(Notice::from),
         "update" => update(&console, &form).await.map(Notice::from),
-        "scenarios" => match scenarios(&console, &form).await {
+        "scenarios" => match rules(&console, &form).await {
             Ok(Some(done)) => Ok(done.into()),
             // A 307 redirect makes the browser resubmit the form, so the edited text is kept and tested again.
             Ok(None) => return Redirect::temporary("/scenarios"),
@@ -353,14 +353,14 @@ async fn source(console: &Console, form: &Form) -> Result<String> {
     Ok(said + &done.warning.map_or_else(String::new, |warning| format!(" Warning: {warning}.")))
 }
 
-/// Returns `None` if someone adopted other scenarios after the page was rendered.
-async fn scenarios(console: &Console, form: &Form) -> Result<Option<String>> {
+/// Returns `None` if someone adopted other rules after the page was rendered.
+async fn rules(console: &Console, form: &Form) -> Result<Option<String>> {
     let (by, reason) = signature(console, form);
-    let body = AdoptScenarios { text: form.get("text").to_owned(), by, reason };
+    let body = AdoptRules { text: form.get("text").to_owned(), by, reason };
     let since: LogIndex = form.get("since").parse().context("the form has no log index")?;
     let is_changed = || async { Ok(adopted_at(&in_force(&console.api).await?) > since) };
     let done: Option<Done> =
-        console.api.post_unless_changed(endpoints::ADOPT_SCENARIOS, &body, since, is_changed).await?;
+        console.api.post_unless_changed(endpoints::ADOPT_RULES, &body, since, is_changed).await?;
     Ok(done.map(|done| format!("The rules are active from log index {}.", done.index)))
 }
 

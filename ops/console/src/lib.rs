@@ -47,7 +47,7 @@ use ops_present::views::overview::OverviewReader;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
-/// The largest form contains a set of scenarios, in which each character may take three bytes.
+/// The largest form contains a set of rules, in which each character may take three bytes.
 const FORM_BYTES_MAX: usize = 256 * 1024;
 
 /// State shared by all pages of one user.
@@ -165,7 +165,7 @@ impl Console {
             .route("/batch/{id}", get(pages::sale::batch))
             .route("/batch/{id}/codes.csv", get(pages::sale::export_batch))
             .route("/code/{id}", get(pages::code::show))
-            .route("/scenarios", get(pages::scenarios::show).post(pages::scenarios::try_out))
+            .route("/scenarios", get(pages::rules::show).post(pages::rules::try_out))
             .route("/report", get(pages::report::show))
             .route("/rollouts", get(pages::rollouts::show).post(start_rollout::submit))
             .route("/keys", get(pages::keys::show))

@@ -20,7 +20,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 use tokio::process::Command as AsyncCommand;
 
-const REPORTED_WITHIN: Duration = Duration::from_secs(60);
+const REPORTED_WITHIN: Duration = Duration::from_mins(1);
 
 /// Settings shared by all agents of the development cluster.
 #[derive(Clone)]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   times, moment, components, device_list, dirs     what people type, and the files that they name
-//!   listing, views/, rollouts, uploads, scenarios    a running cluster, through `nodes_client`
+//!   listing, views/, rollouts, uploads, rules    a running cluster, through `nodes_client`
 //!   output, top, progress, ocsf, spent               what people and programs read
 //!   exit_code, interrupt, stop, unfinished           how a command ends
 //! ```
@@ -22,7 +22,7 @@ pub mod ocsf;
 pub mod output;
 pub mod progress;
 pub mod rollouts;
-pub mod scenarios;
+pub mod rules;
 pub mod spent;
 pub mod stop;
 pub mod times;

@@ -2,7 +2,7 @@
 //!
 //! | Information | Field |
 //! |---|---|
-//! | Rule | `finding_info.analytic`: the scenario and its version, or the flag kind for a protocol check |
+//! | Rule | `finding_info.analytic`: the rule and its version, or the flag kind for a protocol check |
 //! | Priority | `is_alert`, `severity_id`; an experimental rule has neither, and has `analytic.state_id` 3 |
 //! | Participants | `resources`: the subject has the role Target, and all others have the role Related |
 //! | The API's `rule_name` and `about` | `unmapped` |
@@ -11,7 +11,7 @@
 use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
-use projector::view::{FlagDecision, FlagSubject, FlagView, ScenarioFinding};
+use projector::view::{FlagDecision, FlagSubject, FlagView, RuleFinding};
 use serde_json::{Value, json};
 
 /// The OCSF schema version: the first in which a rule can be experimental and a resource has a role.
@@ -121,7 +121,7 @@ fn finding(
 }
 
 /// Describes the detection, and what else could look like it.
-fn described(says: &str, found: Option<&ScenarioFinding>) -> String {
+fn described(says: &str, found: Option<&RuleFinding>) -> String {
     let honest = found.map(|found| found.honest.join("; ")).unwrap_or_default();
     if honest.is_empty() { says.to_owned() } else { format!("{says}. Possible legitimate causes: {honest}") }
 }
@@ -205,8 +205,8 @@ mod tests {
         .unwrap()
     }
 
-    /// A flag that a scenario raised on a shop, with one participating device.
-    fn of_scenario(reports_only: bool) -> FlagView {
+    /// A flag that a rule raised on a shop, with one participating device.
+    fn of_rule(reports_only: bool) -> FlagView {
         let found = json!({
             "scenario": "card-farm",
             "version": 3,
@@ -257,8 +257,8 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_names_the_scenario_its_description_and_all_participants() {
-        let event = only(&of_scenario(false));
+    fn a_finding_names_the_rule_its_description_and_all_participants() {
+        let event = only(&of_rule(false));
         let analytic = &event["finding_info"]["analytic"];
         assert_eq!((&analytic["name"], &analytic["version"]), (&json!("card-farm"), &json!("3")));
         assert_eq!(event["message"], "2 terminals behind eu.shop-7");
@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn an_experimental_rule_raises_no_alert() {
-        let (trial, stable) = (only(&of_scenario(true)), only(&of_scenario(false)));
+        let (trial, stable) = (only(&of_rule(true)), only(&of_rule(false)));
         let seen = |event: &Value| {
             let state = event["finding_info"]["analytic"]["state"].clone();
             (event["severity"].clone(), event["is_alert"].clone(), state)

@@ -368,7 +368,7 @@ mod tests {
             let refused = time(text, NOW, TimeRole::End).unwrap_err().to_string();
             assert!(refused.ends_with(days), "{refused}");
         }
-        assert!(matches!(time("31.31.2027", NOW, TimeRole::End), Err(TimeError::Unknown(_))));
+        std::assert_matches!(time("31.31.2027", NOW, TimeRole::End), Err(TimeError::Unknown(_)));
     }
 
     #[test]

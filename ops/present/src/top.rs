@@ -19,7 +19,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Row, Sparkline, Table, Wrap};
 
 /// Size limits: listed health issues, and chart height.
-const TROUBLES_MAX: usize = 8;
+const HEALTH_ISSUES_MAX: usize = 8;
 const CHART_LINES: u16 = 5;
 const WORD_MAX: usize = 30;
 
@@ -29,8 +29,8 @@ pub async fn run(reader: OverviewReader) -> Result<()> {
 }
 
 /// Draws as much as fits, and leaves out lines at the bottom.
-fn draw(frame: &mut Frame<'_>, area: Rect, now: &Overview, trouble: Option<&str>) {
-    let said = state(now, trouble);
+fn draw(frame: &mut Frame<'_>, area: Rect, now: &Overview, health_issue: Option<&str>) {
+    let said = state(now, health_issue);
     // A line that is wider than the screen wraps onto several rows, and word wrapping may need one more.
     let width = usize::from(area.width).max(1);
     let height =
@@ -39,10 +39,10 @@ fn draw(frame: &mut Frame<'_>, area: Rect, now: &Overview, trouble: Option<&str>
     let tiles = tiles::arrange(now, area);
     let longest = tiles.iter().map(|(_, lines)| lines.len()).max().unwrap_or_default();
     let lines = |count: usize| Constraint::Length(u16::try_from(count).unwrap_or(u16::MAX));
-    let [head, _, troubles, _, counts, _, charts, _, nodes] = Layout::vertical([
+    let [head, _, health_issues, _, counts, _, charts, _, nodes] = Layout::vertical([
         lines(1),
         lines(1),
-        lines(said_lines.min(TROUBLES_MAX)),
+        lines(said_lines.min(HEALTH_ISSUES_MAX)),
         lines(1),
         lines(longest),
         lines(1),
@@ -53,7 +53,7 @@ fn draw(frame: &mut Frame<'_>, area: Rect, now: &Overview, trouble: Option<&str>
     .areas(area);
     frame.render_widget(Line::from(vec!["muster  ".bold(), now.cluster.to_string().dim()]), head);
     frame.render_widget(Line::from(now.log_time.to_string()).dim().right_aligned(), head);
-    frame.render_widget(Paragraph::new(said).wrap(Wrap { trim: true }), troubles);
+    frame.render_widget(Paragraph::new(said).wrap(Wrap { trim: true }), health_issues);
     for (column, lines) in tiles {
         frame.render_widget(Paragraph::new(lines), column.intersection(counts));
     }
@@ -68,13 +68,13 @@ fn columns(area: Rect) -> std::rc::Rc<[Rect]> {
     Layout::horizontal([Constraint::Fill(1); 4]).spacing(4).split(area)
 }
 
-fn state<'a>(now: &'a Overview, trouble: Option<&'a str>) -> Vec<Line<'a>> {
+fn state<'a>(now: &'a Overview, health_issue: Option<&'a str>) -> Vec<Line<'a>> {
     let mut lines: Vec<Line<'_>> = Vec::new();
-    lines.extend(trouble.map(|why| Line::from(format!("● no answer: {why}")).red()));
-    lines.extend(now.troubles.iter().map(|one| {
-        let color = if one.trouble.severity == Severity::Warning { Color::Yellow } else { Color::Red };
-        let what = Span::from(format!("● {}: {}", one.trouble.code, one.cause())).fg(color);
-        Line::from(vec![what, Span::from(format!("  → {}", one.trouble.next_step))])
+    lines.extend(health_issue.map(|why| Line::from(format!("● no answer: {why}")).red()));
+    lines.extend(now.health_issues.iter().map(|one| {
+        let color = if one.health_issue.severity == Severity::Warning { Color::Yellow } else { Color::Red };
+        let what = Span::from(format!("● {}: {}", one.health_issue.code, one.cause())).fg(color);
+        Line::from(vec![what, Span::from(format!("  → {}", one.health_issue.next_step))])
     }));
     if let Some(work) = now.work() {
         let work = Span::from(format!("● {work}")).yellow();
@@ -149,7 +149,7 @@ mod tests {
             cluster: ClusterId::from_bytes([1; 16]),
             log_time: Timestamp::from_millis(1_790_000_000_000),
             applied: 7,
-            troubles: Vec::new(),
+            health_issues: Vec::new(),
             devices: 12,
             legitimacy: [(Legitimacy::Legitimate, 11), (Legitimacy::Restricted, 1)].into(),
             heartbeats: 100,
@@ -190,8 +190,8 @@ mod tests {
             .for_each(|words| assert!(found.contains(words), "{words}: {found}"));
         let well = drawn(&Overview { flags_by_rule: [].into(), ..now() }, 120, 30);
         assert!(well.contains("no issues") && !found.contains("no issues"), "{well}");
-        let trouble = nodes_api::health_issues::NO_ROOM.found().into();
-        let ill = drawn(&Overview { troubles: vec![trouble], ..now() }, 80, 30);
+        let health_issue = nodes_api::health_issues::NO_ROOM.found().into();
+        let ill = drawn(&Overview { health_issues: vec![health_issue], ..now() }, 80, 30);
         assert!(ill.contains("NO_ROOM: the disk is nearly full") && !ill.contains("no issues"), "{ill}");
         assert!(
             ill.contains("automatically") && ill.contains("1 open flag"),

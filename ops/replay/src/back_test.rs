@@ -7,7 +7,7 @@ use anyhow::Result;
 use events::ids::LogIndex;
 use ops_present::moment::Moment;
 use projector::Projector;
-use projector::scenario::{BackTest, BackTestReport, FleetWatch, ScenarioSet, TrialRules, TrialStart};
+use projector::rule::{BackTest, BackTestReport, FleetWatch, RuleSet, TrialRules, TrialStart};
 use std::sync::mpsc::sync_channel;
 
 /// Entries are passed between threads in chunks, since a wake-up costs more than most entries.
@@ -17,7 +17,7 @@ const CHUNKS_AHEAD: usize = 8;
 /// A running back-test.
 pub struct LogBackTest {
     test: BackTest,
-    scenarios: Option<ScenarioSet>,
+    rules: Option<RuleSet>,
     until: Moment,
     known: Option<Coverage>,
 }
@@ -34,21 +34,21 @@ pub fn since(moment: Moment) -> TrialStart {
 impl LogBackTest {
     #[must_use]
     pub fn new(instead: TrialRules, until: Moment) -> LogBackTest {
-        let scenarios = instead.scenarios.clone();
-        LogBackTest { test: BackTest::new(instead), scenarios, until, known: None }
+        let rules = instead.rules.clone();
+        LogBackTest { test: BackTest::new(instead), rules, until, known: None }
     }
 
     /// Starts from the cluster's actual state, so that earlier entries are not needed.
     #[must_use]
     pub fn after(state: &Projector, rules: TrialRules, until: Moment) -> LogBackTest {
         let known = Some(Coverage { index: state.applied(), stamp: state.stamp(), is_all: false });
-        LogBackTest { test: BackTest::after(state, rules), scenarios: None, until, known }
+        LogBackTest { test: BackTest::after(state, rules), rules: None, until, known }
     }
 
     /// Evaluates the stored signals. True if they cover the whole log.
     pub fn read(&mut self, store: &SignalStore, adopted_judge: bool) -> Result<bool> {
-        let LogBackTest { test, scenarios, until, .. } = self;
-        let counted = NeededSignals { tried: scenarios.as_ref(), adopted: adopted_judge };
+        let LogBackTest { test, rules, until, .. } = self;
+        let counted = NeededSignals { tried: rules.as_ref(), adopted: adopted_judge };
         let reached = store.read(counted, |index, stamp, notes| {
             let is_within = until.covers(index, stamp);
             if is_within {

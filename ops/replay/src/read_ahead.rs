@@ -103,8 +103,8 @@ mod tests {
             sender.send(part(vec![gap(1), gap(2)], false)).is_ok().then(|| panic!("planted"))
         });
         assert!(reads.join().is_err());
-        assert!(matches!([ahead.next(), ahead.next()], [Some(Ok(_)), Some(Ok(_))]));
-        assert!(matches!(ahead.next(), Some(Err(StorageError::Io { .. }))));
+        std::assert_matches!([ahead.next(), ahead.next()], [Some(Ok(_)), Some(Ok(_))]);
+        std::assert_matches!(ahead.next(), Some(Err(StorageError::Io { .. })));
         assert!(ahead.next().is_none(), "it is said once");
     }
 }

@@ -14,7 +14,7 @@ use events::vocabulary::{Event, EventError, Tick};
 use nodes_client::exit::{CHECK_FAILED, coded};
 use nodes_storage::log_reader::HistoryEntry;
 use ops_present::moment::{Moment, Span};
-use projector::scenario::Note;
+use projector::rule::Note;
 use projector::settings::Settings;
 use projector::{AppliedEntry, ApplyError, Change, Effect, Outcomes, Projector};
 use std::borrow::Cow;

@@ -16,7 +16,7 @@ use events::time::Timestamp;
 use file::{EntryRange, NotedEntry, NotesFile, Origin, Owner};
 use nodes_storage::SIGNALS_FOLDER;
 use ops_present::dirs::create_dir;
-use projector::scenario::{Note, Scenario, ScenarioSet};
+use projector::rule::{Note, Rule, RuleSet};
 use projector::signal::SignalKind;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -186,27 +186,27 @@ impl SignalStore {
     }
 }
 
-/// Decides which kinds of signals are needed: those of the tested scenarios and, while they apply, those of the
-/// scenarios that the log adopted.
+/// Decides which kinds of signals are needed: those of the tested rules and, while they apply, those of the
+/// rules that the log adopted.
 #[derive(Clone, Copy)]
 pub struct NeededSignals<'a> {
-    pub tried: Option<&'a ScenarioSet>,
-    /// Whether the scenarios that the log adopted are needed too, at least up to some moment.
+    pub tried: Option<&'a RuleSet>,
+    /// Whether the rules that the log adopted are needed too, at least up to some moment.
     pub adopted: bool,
 }
 
 impl NeededSignals<'_> {
     fn begin(self) -> Vec<SignalKind> {
-        self.tried.into_iter().flat_map(ScenarioSet::iter).flat_map(Scenario::signals).collect()
+        self.tried.into_iter().flat_map(RuleSet::iter).flat_map(Rule::signals).collect()
     }
 
-    /// Adds the signal kinds of the scenarios that were adopted in one part of the log.
+    /// Adds the signal kinds of the rules that were adopted in one part of the log.
     fn follow(self, kinds: &mut Vec<SignalKind>, others: &[NotedEntry]) -> Vec<SignalKind> {
         for (_, _, noted) in others.iter().filter(|_| self.adopted) {
             if let Note::ScenariosAdopted { text } = noted
-                && let Ok(set) = ScenarioSet::read_adopted(text)
+                && let Ok(set) = RuleSet::read_adopted(text)
             {
-                kinds.extend(set.iter().flat_map(Scenario::signals));
+                kinds.extend(set.iter().flat_map(Rule::signals));
                 kinds.sort_unstable();
                 kinds.dedup();
             }

@@ -92,7 +92,7 @@ fn simulate_worlds(
 mod tests {
     use super::*;
     use events::vocabulary::shared::OperationKind;
-    use projector::scenario::ScenarioSet;
+    use projector::rule::RuleSet;
 
     #[test]
     fn the_same_seed_reproduces_the_log_byte_for_byte_and_another_seed_does_not() {
@@ -114,8 +114,8 @@ mod tests {
         assert!(first.faults_total >= 1_000 && first.worlds > 1);
     }
 
-    /// A stable scenario that flags each device with more than `capacity` such signals.
-    fn scenario(name: &str, on: &str, condition: &str, capacity: u32) -> String {
+    /// A stable rule that flags each device with more than `capacity` such signals.
+    fn rule_text(name: &str, on: &str, condition: &str, capacity: u32) -> String {
         let condition =
             if condition.is_empty() { String::new() } else { format!("where = {{ {condition} }}") };
         format!(
@@ -124,13 +124,13 @@ mod tests {
         )
     }
 
-    fn judged(scenarios: &str, policies: Option<&str>) -> Report {
-        judged_among(100, scenarios, policies)
+    fn judged(rules: &str, policies: Option<&str>) -> Report {
+        judged_among(100, rules, policies)
     }
 
-    fn judged_among(terminals: usize, scenarios: &str, policies: Option<&str>) -> Report {
-        let scenarios = ScenarioSet::read_adopted(scenarios).unwrap();
-        let rules = Rules { scenarios, policies: policies.map(str::to_owned) };
+    fn judged_among(terminals: usize, rules: &str, policies: Option<&str>) -> Report {
+        let rules = RuleSet::read_adopted(rules).unwrap();
+        let rules = Rules { rules, policies: policies.map(str::to_owned) };
         let fleet = Fleet::new(Size { terminals, new: 20 });
         let mut report = Report::new(&fleet, &rules, 1);
         report.add(World::new(&fleet.base, &fleet.start, 1).live(&rules, &AtomicBool::new(false)).unwrap());
@@ -149,7 +149,7 @@ mod tests {
         ];
         let text: String = careless
             .iter()
-            .map(|(name, on, condition, capacity, _)| scenario(name, on, condition, *capacity))
+            .map(|(name, on, condition, capacity, _)| rule_text(name, on, condition, *capacity))
             .collect();
         let report = judged(&text, None);
         for (name, .., lives) in careless {
@@ -170,7 +170,7 @@ mod tests {
             ("nightly", "network_changed", "change = \"address\", network = \"fixed\"", 1),
         ];
         let text =
-            careless.map(|(name, on, condition, capacity)| scenario(name, on, condition, capacity)).concat();
+            careless.map(|(name, on, condition, capacity)| rule_text(name, on, condition, capacity)).concat();
         // In a fleet of 100, no terminal has the `Home` profile.
         let report = judged_among(200, &text.replace("raises = \"simulator\"", ""), None);
         assert_eq!(Vec::from_iter(report.rules.keys()), ["nightly", "pays", "zaps"]);
@@ -178,8 +178,8 @@ mod tests {
 
     #[test]
     fn a_rule_that_flags_every_new_customer_counts_all_of_them_even_if_the_breaker_holds_steps() {
-        let rules = scenario("new", "activated", "first = true", 0)
-            + &scenario("pallet", "activated", "lot = \"lot_g40r40g\"", 0);
+        let rules = rule_text("new", "activated", "first = true", 0)
+            + &rule_text("pallet", "activated", "lot = \"lot_g40r40g\"", 0);
         let policy = |ladder| format!("[policy.new]\nwhen = {{ scenario = \"new\" }}\nladder = [{ladder}]\n");
         let report = judged(&rules, Some(&policy("{ restrict = \"30d\" }")));
         let hits = &report.rules["new"];

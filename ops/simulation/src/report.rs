@@ -49,7 +49,7 @@ pub struct Report {
     pub stories: Vec<Story>,
     /// Terminals that got a restrictive step, or would have without the circuit breaker.
     pub hit: u64,
-    /// The rules that raised a flag, including experimental ones. A scenario is keyed by its name, and a protocol proof
+    /// The rules that raised a flag, including experimental ones. A rule is keyed by its name, and a protocol proof
     /// by its flag kind.
     pub rules: BTreeMap<String, RuleHits>,
     /// Rules that name a lot, a device or another subject that the legitimate fleet does not have.
@@ -59,7 +59,7 @@ pub struct Report {
 /// The terminals that one rule flagged, and the steps that followed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RuleHits {
-    /// False for an experimental scenario.
+    /// False for an experimental rule.
     pub stable: bool,
     pub findings: u64,
     /// The terminals that its flags name, by usage profile.

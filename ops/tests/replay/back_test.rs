@@ -1,4 +1,4 @@
-//! Tests back-testing of scenarios and policies from the command line, and the signal cache that speeds up later runs.
+//! Tests back-testing of rules and policies from the command line, and the signal cache that speeds up later runs.
 
 use crate::author::Author;
 use crate::story::{self, Fleet, fleet};
@@ -56,9 +56,9 @@ fn with_a_policy_that_only_notifies_people_the_clone_would_not_have_been_restric
 fn stored_signals_give_the_same_result_as_the_log_in_every_case() {
     let dir = tempfile::tempdir().unwrap();
     let Fleet { mut author, mut honest, .. } = fleet(dir.path());
-    let (scenarios, policy) =
+    let (rule_file, policy) =
         (file(dir.path(), "rules.toml", REPLAY), file(dir.path(), "policies.toml", NOTIFY));
-    let rules = ["--rules", path(&scenarios), "--policy", path(&policy)];
+    let rules = ["--rules", path(&rule_file), "--policy", path(&policy)];
     let kept = dir.path().join("kept");
     let by_log = |author: &Author, more: &[&str]| what_if(author, &[&rules[..], more].concat());
     let by_kept = |author: &Author, more: &[&str]| {

@@ -1,4 +1,4 @@
-//! Until scenarios are adopted, the projector must raise the same flags as version 0.1, with the same IDs, because
+//! Until rules are adopted, the projector must raise the same flags as version 0.1, with the same IDs, because
 //! operators and commands refer to them.
 
 use crate::judged::subject_text;

@@ -22,7 +22,7 @@ pub struct AppliedEntry {
     /// Changes for live watchers.
     pub changes: Vec<Change>,
     pub changed_devices: DeviceChanges,
-    /// The input of scenarios; empty unless the projector keeps signals.
+    /// The input of rules; empty unless the projector keeps signals.
     pub noted: Vec<Note>,
 }
 

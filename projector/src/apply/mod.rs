@@ -238,7 +238,7 @@ impl Step<'_> {
             Event::FlagCleared(event) => self.flag_cleared(&event),
             Event::FlagConfirmed(event) => self.flag_confirmed(&event),
             Event::ConfirmationWithdrawn(event) => self.confirmation_withdrawn(&event),
-            Event::ScenariosAdopted(event) => self.scenarios_adopted(&event),
+            Event::ScenariosAdopted(event) => self.rules_adopted(&event),
             Event::SubjectAllowed(event) => self.subject_allowed(&event),
             Event::AllowanceEnded(event) => self.allowance_ended(&event),
             Event::PoliciesAdopted(event) => self.policies_adopted(event),

@@ -4,7 +4,7 @@ use super::decide::wanted;
 use super::effects::{AppliedEntry, WantOperation};
 use super::working_state::WorkingState;
 use super::{check_next, entry, legacy, order_unlogged};
-use crate::rules::scenario::ScenarioSet;
+use crate::rules::rule::RuleSet;
 use crate::rules::settings::Settings;
 use crate::state::flag::Flag;
 use events::batch::BatchError;
@@ -146,10 +146,10 @@ impl Projector {
         wanted(&self.state)
     }
 
-    /// The scenarios in force, or `None` until scenarios are first adopted.
+    /// The rules in force, or `None` until rules are first adopted.
     #[must_use]
-    pub fn scenarios(&self) -> Option<&ScenarioSet> {
-        self.state.index.scenarios.as_deref()
+    pub fn rules(&self) -> Option<&RuleSet> {
+        self.state.index.rules.as_deref()
     }
 
     /// All flags, cleared ones included, in the order in which they were raised.

@@ -127,7 +127,7 @@ impl Step<'_> {
         if self.state.open_flag(FlagKind::Clone, &subject).is_none()
             && !asked.is_some_and(|at| self.state.is_open(at))
         {
-            self.end_contest(handle);
+            self.end_dispute(handle);
             self.heal_forks(handle);
             if self.state.legitimacy_at(handle) == Legitimacy::Suspect {
                 self.set_legitimacy(handle, self.normal_legitimacy(handle));

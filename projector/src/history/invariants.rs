@@ -54,7 +54,7 @@ pub enum Violation {
     #[error("rollout {rollout}: {rule}")]
     Rollout { rollout: u32, rule: &'static str },
     #[error("the active rules cannot be parsed, or their state exceeds its limits")]
-    Scenarios,
+    Rules,
     #[error("code batch {batch}: its counts differ from its codes")]
     CodeBatch { batch: u32 },
 }
@@ -103,9 +103,9 @@ pub(crate) fn check_indexed(state: &WorkingState, do_all: DoAll<'_>) -> Result<(
     if !state.checkpoints.is_sound() {
         return Err(Violation::Checkpoints);
     }
-    let read = state.index.scenarios.is_some() == state.detection.adopted.is_some();
+    let read = state.index.rules.is_some() == state.detection.adopted.is_some();
     if !read || !state.rules_are_within_bounds() || !state.moves_seen.is_sound() {
-        return Err(Violation::Scenarios);
+        return Err(Violation::Rules);
     }
     if unique { Ok(()) } else { Err(Violation::NotUnique) }
 }
@@ -128,17 +128,17 @@ fn check_terminals(
     row: &Row,
     record: &Record,
 ) -> Result<(), &'static str> {
-    let contest = &record.incidents.contest;
-    if contest.holders.is_empty() && contest.decision().is_none() {
+    let dispute = &record.incidents.dispute;
+    if dispute.holders.is_empty() && dispute.decision().is_none() {
         return Ok(());
     }
     let epochs = Vec::from_iter(record.sessions().flat_map(Session::all).map(|it| it.link().epoch));
     first_broken(&[
-        (state.is_contested(handle), "only a contested device has secondary terminals or a decision"),
-        (contest.holders.len() <= HOLDERS_KEPT, "at most four secondary terminals are kept"),
+        (state.is_disputed(handle), "only a contested device has secondary terminals or a decision"),
+        (dispute.holders.len() <= HOLDERS_KEPT, "at most four secondary terminals are kept"),
         (BTreeSet::from_iter(&epochs).len() == epochs.len(), "no epoch belongs to two terminals"),
     ])?;
-    contest.holders.iter().try_for_each(|holder| {
+    dispute.holders.iter().try_for_each(|holder| {
         check_session(&holder.row, &holder.session, row.next_epoch)?;
         let command = holder.bound_by.and_then(|at| state.operations.get(at));
         let is_bound = matches!(holder.row.legitimacy, Legitimacy::Restricted | Legitimacy::Revoked);

@@ -1,12 +1,12 @@
-//! Sanity checks for scenarios. A scenario is rejected if it can never match, or if it flags every legitimate terminal.
+//! Sanity checks for rules. A rule is rejected if it can never match, or if it flags every legitimate terminal.
 //! To test the latter, this module runs a legitimate terminal's signals through the detection code that nodes use. Only
 //! user input is checked, so nodes can always read a set that was already adopted.
 
 use crate::apply::detect::notes::Note;
 use crate::apply::projector::Projector;
 use crate::rules::file::{Read, RuleError};
-use crate::rules::scenario::set::Doubt;
-use crate::rules::scenario::{Conditions, Scenario, ScenarioSet};
+use crate::rules::rule::set::Doubt;
+use crate::rules::rule::{Conditions, Rule, RuleSet};
 use crate::rules::signal::{Facts, Field, GroupSizes, Signal, SignalKind, Value};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{
@@ -15,24 +15,24 @@ use events::ids::{
 use events::time::Timestamp;
 use std::collections::BTreeMap;
 
-impl ScenarioSet {
+impl RuleSet {
     /// Parses one user-written text, and checks it as a whole.
-    pub fn read(text: &str) -> Read<ScenarioSet> {
-        ScenarioSet::read_all(&[("", text)]).map_err(|(_, error)| error)
+    pub fn read(text: &str) -> Read<RuleSet> {
+        RuleSet::read_all(&[("", text)]).map_err(|(_, error)| error)
     }
 
-    /// Like [`ScenarioSet::read`], but accepts scenarios that are already in force and unchanged.
-    pub fn read_beside(text: &str, in_force: &ScenarioSet) -> Read<ScenarioSet> {
-        let of_new = |scenario: &Scenario| match in_force.get(&scenario.name) {
-            Some(known) if known == scenario => None,
-            Some(_) | None => doubt(scenario),
+    /// Like [`RuleSet::read`], but accepts rules that are already in force and unchanged.
+    pub fn read_beside(text: &str, in_force: &RuleSet) -> Read<RuleSet> {
+        let of_new = |rule: &Rule| match in_force.get(&rule.name) {
+            Some(known) if known == rule => None,
+            Some(_) | None => doubt(rule),
         };
-        ScenarioSet::read_checked(&[("", text)], false, of_new).map_err(|(_, error)| error)
+        RuleSet::read_checked(&[("", text)], false, of_new).map_err(|(_, error)| error)
     }
 
     /// Parses several named, user-written files as one set. An error comes with the index of its file.
-    pub fn read_all(files: &[(&str, &str)]) -> Result<ScenarioSet, (usize, RuleError)> {
-        ScenarioSet::read_checked(files, false, doubt)
+    pub fn read_all(files: &[(&str, &str)]) -> Result<RuleSet, (usize, RuleError)> {
+        RuleSet::read_checked(files, false, doubt)
     }
 }
 
@@ -55,8 +55,8 @@ const HONEST: [(u8, u64); 2] = [(1, 366), (10, 7)];
 /// Firmware versions and boot counts of new and of old terminals. A condition that matches both is not selective.
 const NUMBERS: [u32; 2] = [1, 1_000_000_000];
 
-/// Returns the problem with a scenario if it is implausible.
-pub(crate) fn doubt(scenario: &Scenario) -> Option<Doubt> {
+/// Returns the problem with a rule if it is implausible.
+pub(crate) fn doubt(rule: &Rule) -> Option<Doubt> {
     let doubts = [
         names_a_pattern,
         shifts_no_time,
@@ -66,13 +66,13 @@ pub(crate) fn doubt(scenario: &Scenario) -> Option<Doubt> {
         never_flows_over,
         finds_everybody,
     ];
-    doubts.into_iter().find_map(|doubt| doubt(scenario))
+    doubts.into_iter().find_map(|doubt| doubt(rule))
 }
 
 /// Only free-text names can contain `*`; all others are rejected earlier.
-fn names_a_pattern(scenario: &Scenario) -> Option<Doubt> {
+fn names_a_pattern(rule: &Rule) -> Option<Doubt> {
     let is_pattern = |value: &&Value| matches!(value, Value::Subject(FlagSubject::Reseller(name) | FlagSubject::Caller(name)) | Value::Word(name) if name.contains('*'));
-    let mut values = scenario.all_conditions().flat_map(|(place, conditions)| {
+    let mut values = rule.all_conditions().flat_map(|(place, conditions)| {
         conditions
             .iter()
             .flat_map(move |(field, values)| values.iter().map(move |value| (place, field, value)))
@@ -81,76 +81,76 @@ fn names_a_pattern(scenario: &Scenario) -> Option<Doubt> {
     Some((place, format!("`{field}`: wildcards are not supported, so list each value; got \"{value}\"")))
 }
 
-fn shifts_no_time(scenario: &Scenario) -> Option<Doubt> {
-    let names_time = scenario.fields_named().any(|field| matches!(field, Field::Hour | Field::Weekday));
+fn shifts_no_time(rule: &Rule) -> Option<Doubt> {
+    let names_time = rule.fields_named().any(|field| matches!(field, Field::Hour | Field::Weekday));
     let what =
         "`utc_offset` shifts `hour` and `weekday`, and this rule names neither; name one, or leave it out";
-    (scenario.utc_offset_minutes.is_some() && !names_time).then(|| ("utc_offset", what.to_owned()))
+    (rule.utc_offset_minutes.is_some() && !names_time).then(|| ("utc_offset", what.to_owned()))
 }
 
-fn names_no_hour(scenario: &Scenario) -> Option<Doubt> {
-    scenario.all_conditions().find_map(|(place, conditions)| {
+fn names_no_hour(rule: &Rule) -> Option<Doubt> {
+    rule.all_conditions().find_map(|(place, conditions)| {
         let hour =
             named(conditions, Field::Hour)?.iter().find(|value| matches!(value, Value::Number(24..)))?;
         Some((place, format!("`hour` must be 0 to 23, and the hour after midnight is 0; got {hour}")))
     })
 }
 
-fn counts_nothing(scenario: &Scenario) -> Option<Doubt> {
+fn counts_nothing(rule: &Rule) -> Option<Doubt> {
     let none_counts = |field: &&Field| {
-        let values = samples(scenario, **field);
-        values.is_some_and(|values| !values.iter().any(|value| is_counted(scenario, **field, value)))
+        let values = samples(rule, **field);
+        values.is_some_and(|values| !values.iter().any(|value| is_counted(rule, **field, value)))
     };
-    let fields = scenario.on.fields();
+    let fields = rule.on.fields();
     let field = fields.iter().find(none_counts)?;
     let what = format!(
         "[rule.{}] counts nothing: `where` and `except` together leave out each `{field}` that a `{}` signal can have",
-        scenario.name, scenario.on
+        rule.name, rule.on
     );
-    let place = if named(&scenario.except, *field).is_some() { "except" } else { "where" };
+    let place = if named(&rule.except, *field).is_some() { "except" } else { "where" };
     Some((place, what))
 }
 
 /// Catches a range that was written as a list, whose values are alternatives.
-fn leaves_out_no_number(scenario: &Scenario) -> Option<Doubt> {
+fn leaves_out_no_number(rule: &Rule) -> Option<Doubt> {
     let takes_all = |(field, values): &&(Field, Vec<Value>)| {
-        let numbers = samples(scenario, *field).filter(|_| is_number(*field));
+        let numbers = samples(rule, *field).filter(|_| is_number(*field));
         numbers.is_some_and(|numbers| {
             numbers.iter().all(|number| values.iter().any(|value| value.takes(number)))
         })
     };
-    let (field, _) = scenario.conditions.iter().find(takes_all)?;
+    let (field, _) = rule.conditions.iter().find(takes_all)?;
     let what = format!(
         "[rule.{}] matches every value of `{field}`, because a list matches if any of its items does. For a range from 61 to 119, write \
          where = {{ {field} = \">60\" }} and except = {{ {field} = \">119\" }}",
-        scenario.name
+        rule.name
     );
     Some(("where", what))
 }
 
-fn never_flows_over(scenario: &Scenario) -> Option<Doubt> {
-    let (distinct, capacity) = (scenario.distinct?, scenario.capacity);
+fn never_flows_over(rule: &Rule) -> Option<Doubt> {
+    let (distinct, capacity) = (rule.distinct?, rule.capacity);
     let is_range = |value: &Value| matches!(value, Value::Below(_) | Value::Above(_));
-    let values = match named(&scenario.conditions, distinct) {
+    let values = match named(&rule.conditions, distinct) {
         Some(values) if values.iter().any(is_range) => return None,
         Some(values) => values.to_vec(),
         None if is_number(distinct) => return None,
-        None => samples(scenario, distinct)?,
+        None => samples(rule, distinct)?,
     };
-    let count = values.iter().filter(|value| is_counted(scenario, distinct, value)).count();
+    let count = values.iter().filter(|value| is_counted(rule, distinct, value)).count();
     let what = format!(
         "[rule.{}] can never raise a flag: its capacity is {capacity}, but there are only {count} different \
          values of `{distinct}` to count",
-        scenario.name
+        rule.name
     );
     (count <= capacity as usize).then_some(("capacity", what))
 }
 
-fn finds_everybody(scenario: &Scenario) -> Option<Doubt> {
-    if !scenario.on.comes_with_each_start() {
+fn finds_everybody(rule: &Rule) -> Option<Doubt> {
+    if !rule.on.comes_with_each_start() {
         return None;
     }
-    let set = ScenarioSet { scenarios: BTreeMap::from([(scenario.name.clone(), scenario.clone())]) };
+    let set = RuleSet { rules: BTreeMap::from([(rule.name.clone(), rule.clone())]) };
     let found = |honest: (u8, u64)| {
         let days = NUMBERS.iter().map(|number| day_of_flag(&set, honest, *number));
         let days: Option<Vec<u64>> = days.collect();
@@ -161,20 +161,20 @@ fn finds_everybody(scenario: &Scenario) -> Option<Doubt> {
         1 => "every legitimate terminal: one that is switched on twice a day is".to_owned(),
         _ => format!(
             "every {}: one with {terminals} legitimate terminals that are switched on twice a day is",
-            scenario.group_by
+            rule.group_by
         ),
     };
     let what = format!(
         "[rule.{}] flags {whom} flagged on day {day}. Shorten `leak_every`, raise `capacity`, or narrow the \
          rule with `where`",
-        scenario.name
+        rule.name
     );
-    let is_slow = scenario.leak_every_millis > HALF_DAY_MILLIS;
+    let is_slow = rule.leak_every_millis > HALF_DAY_MILLIS;
     Some((if is_slow { "leak_every" } else { "capacity" }, what))
 }
 
 /// The day on which legitimate terminals are first flagged, or `None` if they never are.
-fn day_of_flag(set: &ScenarioSet, (terminals, days): (u8, u64), number: u32) -> Option<u64> {
+fn day_of_flag(set: &RuleSet, (terminals, days): (u8, u64), number: u32) -> Option<u64> {
     let mut fold = Projector::judging_by(set);
     let sizes = GroupSizes::from_fn(|field| {
         if matches!(field, Field::Address | Field::Source) { 1 } else { terminals.into() }
@@ -198,7 +198,7 @@ fn day_of_flag(set: &ScenarioSet, (terminals, days): (u8, u64), number: u32) -> 
     None
 }
 
-/// A signal from a legitimate terminal that no scenario names.
+/// A signal from a legitimate terminal that no rule names.
 fn honest(on: SignalKind, terminal: u8) -> Signal {
     let device = DeviceId::from_bytes([terminal; DeviceId::BYTES]);
     Signal {
@@ -219,11 +219,11 @@ fn honest(on: SignalKind, terminal: u8) -> Signal {
 }
 
 /// Representative values that cover the field's whole range, or `None` if the range is unbounded.
-fn samples(scenario: &Scenario, field: Field) -> Option<Vec<Value>> {
-    let words = scenario.on.words(field);
+fn samples(rule: &Rule, field: Field) -> Option<Vec<Value>> {
+    let words = rule.on.words(field);
     if is_number(field) {
         // All numbers between two adjacent limits behave the same.
-        let limits = [&scenario.conditions, &scenario.except].into_iter().filter_map(|all| named(all, field));
+        let limits = [&rule.conditions, &rule.except].into_iter().filter_map(|all| named(all, field));
         let limits = limits.flatten().filter_map(|value| match value {
             Value::Number(limit) | Value::Below(limit) | Value::Above(limit) => Some(*limit),
             Value::Subject(_) | Value::Word(_) | Value::YesNo(_) => None,
@@ -234,7 +234,7 @@ fn samples(scenario: &Scenario, field: Field) -> Option<Vec<Value>> {
     }
     match field {
         _ if field.is_yes_or_no() => Some(vec![Value::YesNo(false), Value::YesNo(true)]),
-        _ if words.is_empty() => named(&scenario.conditions, field).map(<[Value]>::to_vec),
+        _ if words.is_empty() => named(&rule.conditions, field).map(<[Value]>::to_vec),
         _ => Some(words.into_iter().map(|word| Value::Word(word.to_owned())).collect()),
     }
 }
@@ -249,13 +249,13 @@ fn named(conditions: &Conditions, field: Field) -> Option<&[Value]> {
 }
 
 /// Whether the conditions let a signal with this value pass. A NATS user belongs to one region.
-fn is_counted(scenario: &Scenario, field: Field, value: &Value) -> bool {
+fn is_counted(rule: &Rule, field: Field, value: &Value) -> bool {
     let takes = |conditions: &Conditions, field: Field, value: &Value| {
         named(conditions, field).map(|named| named.iter().any(|named| named.takes(value)))
     };
     let passes = |field: Field, value: &Value| {
-        takes(&scenario.conditions, field, value) != Some(false)
-            && takes(&scenario.except, field, value) != Some(true)
+        takes(&rule.conditions, field, value) != Some(false)
+            && takes(&rule.except, field, value) != Some(true)
     };
     let region = match value {
         Value::Subject(FlagSubject::Source(source)) if field == Field::Source => source.region(),

@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(Projector::from_snapshot(&snapshot), Ok(fold));
         assert_eq!(snapshot_level(&snapshot[..LEVEL_BYTES]), Some(10), "no level was raised");
         snapshot[8..LEVEL_BYTES].copy_from_slice(&VERSION.to_le_bytes());
-        assert!(matches!(Projector::from_snapshot(&snapshot), Err(SnapshotError::Malformed(_))));
+        std::assert_matches!(Projector::from_snapshot(&snapshot), Err(SnapshotError::Malformed(_)));
         for other in [9, VERSION + 1] {
             snapshot[8..LEVEL_BYTES].copy_from_slice(&other.to_le_bytes());
             assert_eq!(Projector::from_snapshot(&snapshot), Err(SnapshotError::OtherLevel(other)));

@@ -1,6 +1,6 @@
 //! A projector that consumes notes instead of a log, so that tests and back-tests use the same code as nodes.
 //!
-//! Scenarios, escalation, guards and the circuit breaker run the production code. This file simulates the rest: each
+//! Rules, escalation, guards and the circuit breaker run the production code. This file simulates the rest: each
 //! requested step is issued immediately, devices execute their commands, and a challenge is answered only if it was
 //! answered in the log.
 
@@ -13,7 +13,7 @@ use crate::apply::outcome::Outcome;
 use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::rules::scenario::ScenarioSet;
+use crate::rules::rule::RuleSet;
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::vocabulary::LicenseState;
 use crate::vocabulary::subject::FlagSubject;
@@ -56,8 +56,8 @@ impl Projector {
         projector
     }
 
-    /// Uses these scenarios from the first note on, and ignores the log's adoptions.
-    pub(crate) fn judging_by(set: &ScenarioSet) -> Projector {
+    /// Uses these rules from the first note on, and ignores the log's adoptions.
+    pub(crate) fn judging_by(set: &RuleSet) -> Projector {
         let mut projector = Projector::without_log();
         projector.try_rules(0, Timestamp::ZERO, Some(set), None);
         projector
@@ -68,14 +68,14 @@ impl Projector {
         &mut self,
         index: LogIndex,
         now: Timestamp,
-        scenarios: Option<&ScenarioSet>,
+        rules: Option<&RuleSet>,
         policies: Option<&str>,
     ) -> TimedNotes {
         let mut step = Step::begin(&mut self.state, index, now);
         let words = || (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
-        if let Some(set) = scenarios {
+        if let Some(set) = rules {
             let (by, reason) = words();
-            let _ = step.scenarios_adopted(&ScenariosAdopted { text: set.text(), by, reason });
+            let _ = step.rules_adopted(&ScenariosAdopted { text: set.text(), by, reason });
         }
         if let Some(text) = policies {
             let (by, reason) = words();
@@ -83,24 +83,24 @@ impl Projector {
         }
         if let Some(trial) = &mut step.state.trial {
             trial.tallies.clear();
-            trial.scenarios_are_given |= scenarios.is_some();
+            trial.rules_are_given |= rules.is_some();
             trial.policies_are_given |= policies.is_some();
         }
         step.end_trial()
     }
 
-    /// Like [`Projector::try_instead`], but in addition to the scenarios that the log adopts.
+    /// Like [`Projector::try_instead`], but in addition to the rules that the log adopts.
     pub(crate) fn try_beside(
         &mut self,
         index: LogIndex,
         now: Timestamp,
-        more: &ScenarioSet,
+        more: &RuleSet,
         policies: Option<&str>,
     ) -> TimedNotes {
-        let all = self.scenarios().map_or_else(|| more.clone(), |known| known.with(more));
+        let all = self.rules().map_or_else(|| more.clone(), |known| known.with(more));
         let came = self.try_rules(index, now, Some(&all), policies);
         if let Some(trial) = &mut self.state.trial {
-            (trial.scenarios_are_given, trial.beside) = (false, Some(more.clone()));
+            (trial.rules_are_given, trial.beside) = (false, Some(more.clone()));
         }
         came
     }
@@ -133,14 +133,14 @@ impl Projector {
         self.state.trial.as_ref().map_or(0, |trial| trial.held_most)
     }
 
-    /// Whether a device that scenarios counted had a license.
+    /// Whether a device that rules counted had a license.
     pub(crate) fn had_license(&self, device: &DeviceId) -> bool {
         self.state.trial.as_ref().is_some_and(|trial| trial.licensed.contains(device))
     }
 
-    /// What a scenario counted.
-    pub(crate) fn tally(&self, scenario: &str) -> Tally {
-        let tally = self.state.trial.as_ref().and_then(|trial| trial.tallies.get(scenario));
+    /// What a rule counted.
+    pub(crate) fn tally(&self, rule: &str) -> Tally {
+        let tally = self.state.trial.as_ref().and_then(|trial| trial.tallies.get(rule));
         tally.cloned().unwrap_or_default()
     }
 
@@ -197,7 +197,7 @@ impl Step<'_> {
             }
             Note::ScenariosAdopted { text } => {
                 let (by, reason) = (TRIAL_PERSON.to_owned(), TRIAL_REASON.to_owned());
-                let _ = self.scenarios_adopted(&ScenariosAdopted { text, by, reason });
+                let _ = self.rules_adopted(&ScenariosAdopted { text, by, reason });
             }
             Note::PoliciesAdopted { text } => {
                 if !self.state.trial.as_ref().is_some_and(|trial| trial.policies_are_given) {
@@ -295,9 +295,9 @@ impl Step<'_> {
             trial.sizes = signal.sizes;
             trial.cause = Some(signal);
         }
-        let counts = self.state.index.scenarios.is_some();
+        let counts = self.state.index.rules.is_some();
         let is_flagged = match kind {
-            // Once scenarios are adopted, they detect these.
+            // Once rules are adopted, they detect these.
             FlagKind::Replay | FlagKind::CodeBruteforce => !counts,
             FlagKind::Rollback => counts,
             _ => true,

@@ -106,18 +106,16 @@ mod tests {
 
     #[test]
     fn the_defaults_are_shown_with_standard_names_and_read_back_unchanged() {
-        let rules = crate::scenario::shipped();
+        let rules = crate::rule::shipped();
         let shown = [rules.text().as_str(), crate::policy::SHIPPED].map(with_standard_names);
-        let files = crate::scenario::SHIPPED.iter().flat_map(|file| [file.text, file.cases]);
+        let files = crate::rule::SHIPPED.iter().flat_map(|file| [file.text, file.cases]);
         for text in shown.iter().map(String::as_str).chain(files) {
             let words = Vec::from_iter(text.split_whitespace());
             let is_released = |word: &str| NAMES.iter().any(|(_, released)| word == *released);
             assert!(!words.array_windows().any(|[key, sign]| is_released(key) && *sign == "="), "{text}");
             assert!(!text.contains("[scenario."), "{text}");
         }
-        assert!(
-            crate::scenario::ScenarioSet::read_adopted(&with_released_names(&shown[0])).unwrap() == rules
-        );
+        assert!(crate::rule::RuleSet::read_adopted(&with_released_names(&shown[0])).unwrap() == rules);
         assert_eq!(with_released_names(&shown[1]), crate::policy::SHIPPED);
     }
 }

@@ -230,7 +230,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The name and the fields of one rule.
-    pub(crate) fn rule<'b, 'i>(
+    pub(crate) fn named_table<'b, 'i>(
         &self,
         (noun, name, chars_max): (&str, &'b Name<'_>, usize),
         value: &'b Item<'i>,

@@ -1,7 +1,7 @@
 //! Recognizes the default rules and policies of all releases, as long as nobody has edited them.
 
 use super::policy::{EscalationStep, Policy};
-use super::scenario::Scenario;
+use super::rule::Rule;
 use events::vocabulary::shared::FlagKind;
 use sha2::{Digest as _, Sha256};
 
@@ -34,12 +34,12 @@ pub trait Released {
 
 /// The feature level of the release that turned exactly this rule into an example.
 #[must_use]
-pub fn example_since(rule: &Scenario) -> Option<u16> {
+pub fn example_since(rule: &Rule) -> Option<u16> {
     let (level, digests) = listed("example", &rule.name)?;
     digests.contains(&rule.digest()).then_some(level)
 }
 
-impl Released for Scenario {
+impl Released for Rule {
     const KIND: &str = "rule";
 
     fn name(&self) -> &str {
@@ -60,7 +60,7 @@ impl Released for Policy {
 
     /// Comments and spelling are no edits, so this describes the parsed policy.
     fn content(&self) -> String {
-        let Policy { name: _, flags, scenarios, lots, ladder, quiet_ms, simulate } = self;
+        let Policy { name: _, flags, rules, lots, ladder, quiet_ms, simulate } = self;
         let describe = |step: &EscalationStep| {
             let EscalationStep { lasts_ms, doubles, most_ms, approvals, factors, interval_ms, .. } = step;
             format!("{} {lasts_ms} {doubles} {most_ms} {approvals} {factors:?} {interval_ms}", step.name())
@@ -69,7 +69,7 @@ impl Released for Policy {
         // The list of all kinds may grow.
         let selected = flags.iter().filter(|_| flags.len() < FlagKind::ALL.len());
         let flags = Vec::from_iter(selected.map(|kind| kind.as_str()));
-        format!("{flags:?} {scenarios:?} {lots:?} {quiet_ms} {simulate} {steps}")
+        format!("{flags:?} {rules:?} {lots:?} {quiet_ms} {simulate} {steps}")
     }
 }
 

@@ -1,4 +1,4 @@
-//! Signals that scenarios with `after` or `without` keep until the other signal arrives or the deadline passes.
+//! Signals that rules with `after` or `without` keep until the other signal arrives or the deadline passes.
 
 use super::counts::Counted;
 use super::expiring_map::ExpiringMap;
@@ -7,7 +7,7 @@ use events::ids::LogIndex;
 use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The waiting signals of one scenario, keyed by the value of `same`.
+/// The waiting signals of one rule, keyed by the value of `same`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Awaited {
     /// The log index of the most recent signal that `after` refers to.

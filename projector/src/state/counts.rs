@@ -1,4 +1,4 @@
-//! The leaky buckets of one scenario, one per group. A bucket drains at a steady rate, and an overflow raises a flag.
+//! The leaky buckets of one rule, one per group. A bucket drains at a steady rate, and an overflow raises a flag.
 //!
 //! A group uses one slot, and one more for each further distinct value in it. When the slots run out, the emptiest group
 //! is evicted (ties are broken by name), so active groups survive any number of groups that appear only once.
@@ -6,9 +6,9 @@
 use super::expiring_map::ExpiringMap;
 use super::level::Since;
 use super::observations::{BucketObservations, Observation, keep_latest};
-use crate::rules::scenario::Scenario;
-use crate::rules::scenario::compare::BucketSize;
-use crate::rules::scenario::limits::DISTINCT_MAX;
+use crate::rules::rule::Rule;
+use crate::rules::rule::compare::BucketSize;
+use crate::rules::rule::limits::DISTINCT_MAX;
 use crate::rules::signal::Value;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{CustomerDigest, LogIndex};
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 /// Log indices that a group keeps as its evidence: the last ones.
 pub(crate) const EVIDENCE_KEPT: usize = 16;
-/// If a scenario counts all signals, the number of most recent further subjects that a group remembers.
+/// If a rule counts all signals, the number of most recent further subjects that a group remembers.
 const MEMBERS_KEPT: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,10 +34,10 @@ struct Group {
     /// The map stores it as the deadline.
     #[serde(skip)]
     empty_at: Timestamp,
-    /// The counted values with their log indices, oldest first. If the scenario counts all signals, these are the
+    /// The counted values with their log indices, oldest first. If the rule counts all signals, these are the
     /// further subjects that the signals named.
     members: Vec<(Value, LogIndex)>,
-    /// If the scenario counts all signals, the log indices of the most recent ones.
+    /// If the rule counts all signals, the log indices of the most recent ones.
     evidence: Vec<LogIndex>,
     /// The time for one unit to drain, if the bucket has been scaled to the size of its group.
     #[serde(with = "Since::<11>")]
@@ -77,7 +77,7 @@ impl Groups {
     /// Counts a signal for its group; returns an overflow.
     pub(crate) fn pour(
         &mut self,
-        scenario: &Scenario,
+        rule: &Rule,
         counted: &Counted,
         observation: Option<Observation>,
         slots_max: usize,
@@ -87,8 +87,8 @@ impl Groups {
         let stored = self.groups.get(group).map(|(empty_at, bucket)| Group { empty_at, ..bucket });
         self.slots -= stored.as_ref().map_or(0, Group::slots);
         let mut bucket = stored.unwrap_or_else(|| Group { empty_at: now, ..Group::default() });
-        let size = scenario.bucket_for(counted.active);
-        bucket.set_leak(scenario, size.leak_every_millis, now);
+        let size = rule.bucket_for(counted.active);
+        bucket.set_leak(rule, size.leak_every_millis, now);
         let empty_before = bucket.empty_at;
         let overflow = match distinct {
             None => bucket.pour_all(size, *count, with.clone(), *index, now),
@@ -113,9 +113,9 @@ impl Groups {
     }
 
     /// The current fill level of a group's bucket.
-    pub(crate) fn held(&self, group: &FlagSubject, now: Timestamp, scenario: &Scenario) -> u64 {
+    pub(crate) fn held(&self, group: &FlagSubject, now: Timestamp, rule: &Rule) -> u64 {
         let held =
-            |(empty_at, group): (Timestamp, Group)| empty_at.millis_since(now).div_ceil(group.leak(scenario));
+            |(empty_at, group): (Timestamp, Group)| empty_at.millis_since(now).div_ceil(group.leak(rule));
         self.groups.get(group).map_or(0, held)
     }
 
@@ -185,18 +185,18 @@ impl Group {
         if counts_all { 1 } else { self.members.len().max(1) }
     }
 
-    fn leak(&self, scenario: &Scenario) -> u64 {
-        self.grown_leak_millis.unwrap_or(scenario.leak_every_millis).max(1)
+    fn leak(&self, rule: &Rule) -> u64 {
+        self.grown_leak_millis.unwrap_or(rule.leak_every_millis).max(1)
     }
 
     /// Changes the leak rate from now on, keeping the bucket's contents.
-    fn set_leak(&mut self, scenario: &Scenario, leak: u64, now: Timestamp) {
-        let before = self.leak(scenario);
+    fn set_leak(&mut self, rule: &Rule, leak: u64, now: Timestamp) {
+        let before = self.leak(rule);
         if leak != before {
             let left =
                 (u128::from(self.empty_at.millis_since(now)) * u128::from(leak)).div_ceil(before.into());
             self.empty_at = now.plus_millis(u64::try_from(left).unwrap_or(u64::MAX));
-            self.grown_leak_millis = (leak != scenario.leak_every_millis).then_some(leak);
+            self.grown_leak_millis = (leak != rule.leak_every_millis).then_some(leak);
         }
     }
 

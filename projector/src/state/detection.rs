@@ -1,10 +1,10 @@
-//! The adopted scenarios, their buckets, and exceptions.
+//! The adopted rules, their buckets, and exceptions.
 
 use super::State;
 use super::awaited::Awaited;
 use super::counts::Groups;
 use super::level::Since;
-use crate::rules::scenario::ScenarioSet;
+use crate::rules::rule::RuleSet;
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::LogIndex;
 use events::time::Timestamp;
@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Empty until scenarios are first adopted; until then the projector behaves as at older feature levels.
+/// Empty until rules are first adopted; until then the projector behaves as at older feature levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Detection {
     pub adopted: Option<Adoption>,
-    /// By scenario.
+    /// By rule.
     pub counts: BTreeMap<String, Groups>,
     pub allowed: BTreeMap<FlagSubject, Allowance>,
-    /// By scenario.
+    /// By rule.
     #[serde(with = "Since::<11>")]
     pub awaited: BTreeMap<String, Awaited>,
 }
@@ -31,7 +31,7 @@ impl Detection {
         }
     }
 
-    /// Forgets what the scenarios have counted about a subject.
+    /// Forgets what the rules have counted about a subject.
     pub(crate) fn forget(&mut self, subject: &FlagSubject) {
         self.counts.values_mut().for_each(|groups| groups.empty(subject));
         for awaited in self.awaited.values_mut() {
@@ -46,7 +46,7 @@ impl Detection {
     }
 }
 
-/// Scenarios or policies that an operator adopted.
+/// Rules or policies that an operator adopted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Adoption {
     /// The index holds the parsed form of this text.
@@ -66,12 +66,12 @@ pub(crate) struct Allowance {
 }
 
 impl State {
-    /// Parses the scenarios in force from the adopted text. Returns `None` before the first adoption.
-    pub(crate) fn read_scenarios(&self) -> Option<Arc<ScenarioSet>> {
+    /// Parses the rules in force from the adopted text. Returns `None` before the first adoption.
+    pub(crate) fn read_rules(&self) -> Option<Arc<RuleSet>> {
         self.detection
             .adopted
             .as_ref()
-            .and_then(|adopted| ScenarioSet::read_adopted(&adopted.text).ok())
+            .and_then(|adopted| RuleSet::read_adopted(&adopted.text).ok())
             .map(Arc::new)
     }
 }

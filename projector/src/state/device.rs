@@ -197,7 +197,7 @@ impl Record {
 
     /// The sessions of all terminals with this identity; that of the device's row comes first.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = &Session> {
-        let others = self.incidents.contest.holders.iter().map(|holder| &holder.session);
+        let others = self.incidents.dispute.holders.iter().map(|holder| &holder.session);
         std::iter::once(&self.session).chain(others)
     }
 
@@ -205,22 +205,22 @@ impl Record {
     pub(crate) fn exchange(&mut self, row: &mut Row, at: usize) {
         let known = self.transcripts().to_vec();
         let incidents = &mut *self.incidents;
-        let contest = &mut *incidents.contest;
-        let Some(holder) = contest.holders.get_mut(at) else { return };
+        let dispute = &mut *incidents.dispute;
+        let Some(holder) = dispute.holders.get_mut(at) else { return };
         row.exchange(&mut holder.row);
         std::mem::swap(&mut self.session, &mut holder.session);
         std::mem::swap(&mut self.numbers, &mut holder.numbers);
         std::mem::swap(&mut self.held, &mut holder.held);
         std::mem::swap(&mut self.directives, &mut holder.directives);
         std::mem::swap(&mut incidents.bound_by, &mut holder.bound_by);
-        std::mem::swap(&mut contest.proof, &mut holder.proof);
-        std::mem::swap(&mut contest.evidence, &mut holder.evidence);
+        std::mem::swap(&mut dispute.proof, &mut holder.proof);
+        std::mem::swap(&mut dispute.evidence, &mut holder.evidence);
         self.know_transcripts(&known);
     }
 
     /// Directives belong to the terminal in the device's row, even after another terminal has permanently replaced it.
     pub(crate) fn keep_directives(&mut self, row: &mut Row, at: usize) {
-        let Some(holder) = self.incidents.contest.holders.get_mut(at) else { return };
+        let Some(holder) = self.incidents.dispute.holders.get_mut(at) else { return };
         std::mem::swap(&mut self.directives, &mut holder.directives);
         row.set(marks::DIRECTED, !self.directives.is_empty());
         holder.row.set(marks::DIRECTED, false);

@@ -2,7 +2,7 @@
 //! stored encoded, in sorted runs that copies of the state share.
 
 use super::level::{VERSION, in_snapshot_of, is_digest};
-use crate::rules::scenario::limits::PLACES_MAX;
+use crate::rules::rule::limits::PLACES_MAX;
 use crate::vocabulary::subject::FlagSubject;
 use events::time::Timestamp;
 use serde::de::{DeserializeOwned, MapAccess, Visitor};

@@ -28,7 +28,7 @@ pub struct Flag {
     pub cleared: Option<Review>,
     pub confirmed: Option<Box<Review>>,
     /// None if the protocol proved it.
-    pub found: Option<Box<ScenarioMatch>>,
+    pub found: Option<Box<RuleMatch>>,
     /// None if it was raised before feature level 11.
     #[serde(with = "Since::<11>")]
     pub origin: Option<Box<Origin>>,
@@ -53,10 +53,11 @@ pub struct Review {
     pub reason: String,
 }
 
-/// The details of the scenario match that raised a flag.
+/// The details of the rule match that raised a flag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ScenarioMatch {
-    pub scenario: String,
+pub struct RuleMatch {
+    #[serde(rename = "scenario")]
+    pub rule: String,
     pub version: u32,
     pub reports_only: bool,
     pub says: String,
@@ -80,8 +81,8 @@ pub struct Participant {
     pub index: LogIndex,
 }
 
-impl ScenarioMatch {
-    /// Whether the scenario counts usage reports of authorizers.
+impl RuleMatch {
+    /// Whether the rule counts usage reports of authorizers.
     pub(crate) fn is_about_usage(&self) -> bool {
         SignalKind::named(&self.signal).is_some_and(SignalKind::is_usage)
     }
@@ -91,7 +92,7 @@ impl Flag {
     #[must_use]
     pub fn class(&self) -> FlagClass {
         let own = self.found.as_ref().filter(|found| found.has_own_flags);
-        FlagClass { kind: self.kind, rule: own.map(|found| found.scenario.as_str().into()) }
+        FlagClass { kind: self.kind, rule: own.map(|found| found.rule.as_str().into()) }
     }
 
     /// Whether it was raised from usage reports of authorizers.
@@ -111,10 +112,10 @@ impl Flag {
         judged.map(|judged| (judged.index, judged.stamp)).fold((self.raised, self.raised_at), Ord::max)
     }
 
-    /// The scenario that raised it, or its kind if the protocol proved it.
+    /// The rule that raised it, or its kind if the protocol proved it.
     #[must_use]
     pub fn rule(&self) -> &str {
-        self.found.as_ref().map_or(self.kind.as_str(), |found| &found.scenario)
+        self.found.as_ref().map_or(self.kind.as_str(), |found| &found.rule)
     }
 
     /// The kind by which policies select it; `None` if its rule has no `raises`.
@@ -123,7 +124,7 @@ impl Flag {
         self.found.as_ref().is_none_or(|found| !found.has_own_flags).then_some(self.kind)
     }
 
-    /// The name of its rule's circuit breaker. A scenario cannot share that of proven clones by taking their name.
+    /// The name of its rule's circuit breaker. A rule cannot share that of proven clones by taking their name.
     #[must_use]
     pub fn breaker_name(&self) -> &str {
         match self.rule() {
@@ -158,7 +159,7 @@ impl Flag {
         members.iter().filter(|member| !known.contains(member.who.as_str())).cloned().collect()
     }
 
-    /// Whether it comes from an experimental scenario, so that policies ignore it.
+    /// Whether it comes from an experimental rule, so that policies ignore it.
     #[must_use]
     pub fn reports_only(&self) -> bool {
         self.found.as_ref().is_some_and(|found| found.reports_only)

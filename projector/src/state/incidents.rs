@@ -35,7 +35,8 @@ pub(crate) struct Incidents {
     /// Index of the automated operation that suspended the license, while the suspension lasts.
     pub license_held_by: Option<u32>,
     pub throttle: Option<Throttle>,
-    pub contest: LazyBox<OwnershipDispute>,
+    #[serde(rename = "contest")]
+    pub dispute: LazyBox<OwnershipDispute>,
     /// Bit n is set if the component of kind n differed from its provisioned value at the last activation or re-key.
     #[serde(with = "Since::<11>")]
     pub differing_parts: u16,
@@ -119,7 +120,7 @@ static NONE: Incidents = Incidents {
     refused: RareList::EMPTY,
     license_held_by: None,
     throttle: None,
-    contest: LazyBox::EMPTY,
+    dispute: LazyBox::EMPTY,
     differing_parts: 0,
     usage: RareList::EMPTY,
     theft: None,

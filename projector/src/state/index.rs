@@ -15,7 +15,7 @@ use super::networks::Network;
 use super::subscription::ChangeDetail;
 use super::update::ActiveRollout;
 use crate::parallel::DoAll;
-use crate::rules::scenario::ScenarioSet;
+use crate::rules::rule::RuleSet;
 use crate::vocabulary::FlagClass;
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{DirectiveView, LicenseMove, LicenseState};
@@ -73,8 +73,8 @@ pub(crate) struct Index {
     pub rollouts: BTreeMap<RolloutId, u32>,
     /// Rollouts that have not ended.
     pub active_rollouts: BTreeMap<u32, ActiveRollout>,
-    /// The scenarios in force, parsed from the adopted text.
-    pub scenarios: Option<Arc<ScenarioSet>>,
+    /// The rules in force, parsed from the adopted text.
+    pub rules: Option<Arc<RuleSet>>,
     pub keyed_writes: KnownWrites,
     pub reactions: ReactionIndex,
 }
@@ -138,7 +138,7 @@ impl Index {
         for (at, what) in state.moves.numbered() {
             index.add_move(at, what);
         }
-        index.scenarios = state.read_scenarios();
+        index.rules = state.read_rules();
         for (at, rollout) in state.rollouts.numbered() {
             index.rollouts.insert(rollout.id(), at);
             if let Some(offer) = rollout.offer().filter(|_| rollout.is_active()) {

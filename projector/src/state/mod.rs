@@ -264,7 +264,7 @@ impl State {
 
     /// The last challenge for a device's identity.
     pub(crate) fn challenge_at(&self, handle: DeviceHandle) -> Option<Challenge> {
-        self.record(handle).incidents.contest.challenge()
+        self.record(handle).incidents.dispute.challenge()
     }
 
     /// The code batch that a license was sold in.

@@ -2,7 +2,7 @@
 
 use super::expiring_map::ExpiringMap;
 use super::level::Since;
-use crate::rules::scenario::Scenario;
+use crate::rules::rule::Rule;
 use crate::rules::signal::{Detail, Field, Signal, SignalKind};
 use events::ids::{LicenseId, LogIndex};
 use events::time::Timestamp;
@@ -30,7 +30,7 @@ pub struct Observation {
 }
 
 impl Observation {
-    pub(crate) fn of(rule: &Scenario, signal: &Signal, index: LogIndex, at: Timestamp) -> Self {
+    pub(crate) fn of(rule: &Rule, signal: &Signal, index: LogIndex, at: Timestamp) -> Self {
         let network = if Self::has_network(rule) { signal.facts.network } else { Default::default() };
         Observation {
             index,
@@ -48,14 +48,14 @@ impl Observation {
     }
 
     /// Every terminal causes session and network signals, so rules on them keep observations only for network facts.
-    pub(crate) fn is_kept_by(rule: &Scenario) -> bool {
+    pub(crate) fn is_kept_by(rule: &Rule) -> bool {
         let is_routine = rule.on.comes_with_each_start()
             || matches!(rule.on, SignalKind::NetworkChanged | SignalKind::Activated | SignalKind::Rekeyed);
         rule.without.is_none() && (!is_routine || Self::has_network(rule))
     }
 
     /// Network facts are kept only under subjects that the erasure of a customer reaches.
-    fn has_network(rule: &Scenario) -> bool {
+    fn has_network(rule: &Rule) -> bool {
         matches!(rule.group_by, Field::Device | Field::License | Field::Customer)
             && rule.reads_network_facts()
     }

@@ -1,7 +1,7 @@
 //! JSON views of the state, shared by the server and clients of the operator API.
 
 use super::device::service::Service;
-use super::scenario::ScenarioFinding;
+use super::rule::RuleFinding;
 use crate::apply::changes::{LicenseMoveView, PlanChange};
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{CodeKind, DirectiveView, LicenseState, RolloutEnding, RolloutStatus};
@@ -90,9 +90,9 @@ pub struct FlagView {
     /// Set if an operator confirmed the flag.
     #[serde(default)]
     pub confirmed: Option<Box<FlagDecision>>,
-    /// The match of the scenario that raised the flag; null if the protocol proved it.
+    /// The match of the rule that raised the flag; null if the protocol proved it.
     #[serde(default)]
-    pub found: Option<Box<ScenarioFinding>>,
+    pub found: Option<Box<RuleFinding>>,
 }
 
 /// An operator's decision to clear or confirm a flag.

@@ -1,4 +1,4 @@
-//! Back-tests: compares what other scenarios and policies would have done on a log with what actually happened.
+//! Back-tests: compares what other rules and policies would have done on a log with what actually happened.
 //!
 //! A back-test needs only [`Note`]s, so it does not replay a year of heartbeats for each run. Operator decisions apply
 //! too. How a device would have behaved after a different step is unknown, so the back-test assumes the recorded
@@ -10,7 +10,7 @@ use super::rule_facts::RuleMemory;
 use crate::apply::detect::notes::Note;
 use crate::apply::detect::trial::Tally;
 use crate::apply::projector::Projector;
-use crate::rules::scenario::{Scenario, ScenarioSet, Status};
+use crate::rules::rule::{Rule, RuleSet, Status};
 use crate::rules::signal::Field;
 use crate::state::flag::Flag;
 use crate::vocabulary::FlagClass;
@@ -34,8 +34,8 @@ pub enum TrialStart {
 /// The rules under test. Where none are given, the rules adopted in the log apply.
 #[derive(Clone, Debug, Default)]
 pub struct TrialRules {
-    pub scenarios: Option<ScenarioSet>,
-    /// Adds the scenarios to those adopted in the log, instead of replacing them.
+    pub rules: Option<RuleSet>,
+    /// Adds the rules to those adopted in the log, instead of replacing them.
     pub beside: bool,
     /// The text of the policies, which the caller has already validated.
     pub policies: Option<String>,
@@ -48,7 +48,7 @@ pub struct BackTest {
     judged: Projector,
     instead: TrialRules,
     /// The rules that the log adopted last.
-    adopted: Option<ScenarioSet>,
+    adopted: Option<RuleSet>,
     /// When the rules under test took effect.
     from: Option<Timestamp>,
     signals: u64,
@@ -75,11 +75,12 @@ pub struct RaisedFlag {
     pub at: Timestamp,
 }
 
-/// What one scenario would have done.
+/// What one rule would have done.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Hits))]
-pub struct ScenarioHits {
-    pub scenario: String,
+pub struct RuleHits {
+    #[serde(rename = "scenario")]
+    pub rule: String,
     pub status: Status,
     /// The kind that policies select its flags by. A rule without `raises` also has `code_reuse` here.
     pub raises: FlagKind,
@@ -119,7 +120,8 @@ pub struct BackTestReport {
     pub from: Timestamp,
     pub until: Timestamp,
     pub signals: u64,
-    pub scenarios: Vec<ScenarioHits>,
+    #[serde(rename = "scenarios")]
+    pub rules: Vec<RuleHits>,
     /// The number of adopted rules that the test left out.
     #[serde(skip)]
     pub dropped_rules: usize,
@@ -158,7 +160,7 @@ impl BackTest {
     pub fn after(state: &Projector, rules: TrialRules) -> BackTest {
         BackTest {
             judged: state.continued_without_log(),
-            adopted: state.scenarios().cloned(),
+            adopted: state.rules().cloned(),
             ..BackTest::new(rules)
         }
     }
@@ -166,9 +168,9 @@ impl BackTest {
     /// Applies the notes of the next entry. The caller may skip entries without notes.
     pub fn take(&mut self, index: LogIndex, stamp: Timestamp, mut notes: Vec<Note>) {
         let begins = self.from.is_none() && self.begins(index, stamp);
-        let tried = self.instead.scenarios.as_ref().filter(|_| begins);
-        let in_force = self.judged.scenarios().filter(|_| tried.is_none() || self.instead.beside);
-        // Signals that no scenario counts have no effect, and may be missing.
+        let tried = self.instead.rules.as_ref().filter(|_| begins);
+        let in_force = self.judged.rules().filter(|_| tried.is_none() || self.instead.beside);
+        // Signals that no rule counts have no effect, and may be missing.
         notes.retain(|noted| match noted {
             Note::Signal(signal) => tried.into_iter().chain(in_force).any(|set| set.listens_to(signal.kind)),
             _ => true,
@@ -187,7 +189,7 @@ impl BackTest {
         }
         for note in &notes {
             if let Note::ScenariosAdopted { text } = note {
-                self.adopted = ScenarioSet::read_adopted(text).ok();
+                self.adopted = RuleSet::read_adopted(text).ok();
             }
         }
         let came = self.judged.take_noted(index, stamp, notes);
@@ -203,10 +205,10 @@ impl BackTest {
             Some(TrialStart::Index(_)) | None => stamp,
         };
         let _ = self.judged.pass_until(at);
-        let TrialRules { scenarios, beside, policies, .. } = &self.instead;
-        let came = match scenarios.as_ref().filter(|_| *beside) {
+        let TrialRules { rules, beside, policies, .. } = &self.instead;
+        let came = match rules.as_ref().filter(|_| *beside) {
             Some(more) => self.judged.try_beside(index, at, more, policies.as_deref()),
-            None => self.judged.try_rules(index, at, scenarios.as_ref(), policies.as_deref()),
+            None => self.judged.try_rules(index, at, rules.as_ref(), policies.as_deref()),
         };
         self.from = Some(at);
         self.would.take_all(came);
@@ -220,10 +222,10 @@ impl BackTest {
         }
     }
 
-    /// The scenarios that are currently in force.
+    /// The rules that are currently in force.
     #[must_use]
-    pub fn scenarios(&self) -> Option<&ScenarioSet> {
-        self.judged.scenarios()
+    pub fn rules(&self) -> Option<&RuleSet> {
+        self.judged.rules()
     }
 
     /// The report up to this entry.
@@ -250,14 +252,14 @@ impl BackTest {
         let lost = || self.was.flags.iter().filter(|(key, _)| !self.would.flags.contains_key(*key));
         let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
         let lost_count = count(lost().count());
-        let is_dropped = |rule: &&Scenario| self.scenarios().is_some_and(|set| set.get(&rule.name).is_none());
+        let is_dropped = |rule: &&Rule| self.rules().is_some_and(|set| set.get(&rule.name).is_none());
         BackTestReport {
             through,
             from,
             until,
             signals: self.signals,
-            scenarios: self.hits(from, days),
-            dropped_rules: self.adopted.iter().flat_map(ScenarioSet::iter).filter(is_dropped).count(),
+            rules: self.hits(from, days),
+            dropped_rules: self.adopted.iter().flat_map(RuleSet::iter).filter(is_dropped).count(),
             gained_count: count(self.judged.flags().filter(is_gained).count()),
             gained: self.judged.flags().filter(is_gained).take(LISTED_MAX).map(Into::into).collect(),
             lost_count,
@@ -282,36 +284,36 @@ impl BackTest {
         subjects.into_iter().map(|(key, [was, would])| (key, Comparison::of(&was, &would))).collect()
     }
 
-    /// The results of each scenario in force.
-    fn hits(&self, from: Timestamp, days: f64) -> Vec<ScenarioHits> {
+    /// The results of each rule in force.
+    fn hits(&self, from: Timestamp, days: f64) -> Vec<RuleHits> {
         let mut flags = BTreeMap::<&str, Vec<&Flag>>::new();
         for flag in self.judged.flags().filter(|flag| flag.raised_at >= from) {
             if let Some(found) = &flag.found {
-                flags.entry(&found.scenario).or_default().push(flag);
+                flags.entry(&found.rule).or_default().push(flag);
             }
         }
         let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
-        let hits = |scenario: &Scenario| {
-            let flags = flags.get(scenario.name.as_str()).map(Vec::as_slice).unwrap_or_default();
+        let hits = |rule: &Rule| {
+            let flags = flags.get(rule.name.as_str()).map(Vec::as_slice).unwrap_or_default();
             let devices: BTreeSet<_> = flags.iter().flat_map(|flag| flag.devices()).collect();
             let raised = count(flags.len());
-            ScenarioHits {
-                scenario: scenario.name.clone(),
-                status: scenario.status,
-                raises: scenario.raises,
-                group_by: Some(scenario.group_by),
+            RuleHits {
+                rule: rule.name.clone(),
+                status: rule.status,
+                raises: rule.raises,
+                group_by: Some(rule.group_by),
                 raised,
                 per_day: f64::from(raised) / days,
                 devices: count(devices.len()),
                 licensed: count(devices.iter().filter(|device| self.judged.had_license(device)).count()),
                 first: flags.iter().map(|flag| flag.raised_at).min(),
                 last: flags.iter().map(|flag| flag.raised_at).max(),
-                counted: self.judged.tally(&scenario.name),
-                capacity: scenario.capacity,
-                memory: self.judged.rule_memory(&scenario.name),
+                counted: self.judged.tally(&rule.name),
+                capacity: rule.capacity,
+                memory: self.judged.rule_memory(&rule.name),
             }
         };
-        self.judged.scenarios().into_iter().flat_map(ScenarioSet::iter).map(hits).collect()
+        self.judged.rules().into_iter().flat_map(RuleSet::iter).map(hits).collect()
     }
 }
 

@@ -127,7 +127,7 @@ impl Projector {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct RuleBreakerView {
-    /// A scenario, or the kind of flag that a protocol check raises.
+    /// A rule, or the kind of flag that a protocol check raises.
     pub rule: String,
     pub breaker: BreakerView,
 }

@@ -3,7 +3,7 @@
 use super::advice::{self, Advice};
 use super::case_words::{OWNER_SPARED, after_decision, effect, reversal};
 use super::device::DeviceView;
-use super::scenario::{ObservationView, ScenarioFinding};
+use super::rule::{ObservationView, RuleFinding};
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::state::case::{Ask, Case};
@@ -193,7 +193,7 @@ impl WorkingState {
             observations: flag
                 .found
                 .as_deref()
-                .map(|it| ScenarioFinding::from(it).observations)
+                .map(|it| RuleFinding::from(it).observations)
                 .unwrap_or_default(),
             step: case.step,
             effect: effect.to_owned(),

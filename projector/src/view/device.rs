@@ -140,8 +140,8 @@ impl<'a> DeviceView<'a> {
 
     /// Whether a clone flag is open, so that the activation code would decide between several terminals.
     #[must_use]
-    pub fn is_contested(&self) -> bool {
-        self.state.is_contested(self.handle)
+    pub fn is_disputed(&self) -> bool {
+        self.state.is_disputed(self.handle)
     }
 
     /// Whether this is the code of the device's license.

@@ -93,7 +93,7 @@ impl Projector {
         report.lost.iter_mut().for_each(|it| self.conceal_subject(it.index, &mut it.subject));
         // A tally does not say when it counted, so any erasure since the start of the test covers it.
         let start = self.state.additions.log_times.last_until(report.from).max(1);
-        for tally in report.scenarios.iter_mut().map(|hits| &mut hits.counted) {
+        for tally in report.rules.iter_mut().map(|hits| &mut hits.counted) {
             if let Some(subject) = &mut tally.about {
                 self.conceal_subject(start, subject);
             }

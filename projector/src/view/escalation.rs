@@ -10,7 +10,7 @@ use crate::apply::outcome::Decline;
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;
 use crate::rules::policy::{CONFINE, EscalationStep, Finding, Policy, answering, takes};
-use crate::rules::scenario::{Scenario, Status};
+use crate::rules::rule::{Rule, Status};
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::vocabulary::subject::FlagSubject;
 use events::case_number::CaseNumber;
@@ -120,15 +120,15 @@ impl Projector {
         self.state.part_views().collect()
     }
 
-    /// The policies that respond to a scenario's flags. Some may apply to specific lots only.
+    /// The policies that respond to a rule's flags. Some may apply to specific lots only.
     #[must_use]
-    pub fn policies_for(&self, scenario: &Scenario) -> Vec<String> {
+    pub fn policies_for(&self, rule: &Rule) -> Vec<String> {
         self.policies_for_any_lot(Finding {
-            kind: scenario.raises,
+            kind: rule.raises,
             lot: None,
-            scenario: Some(scenario.name.clone()),
-            reports_only: scenario.status == Status::Experimental,
-            has_own_flags: scenario.has_own_flags,
+            rule: Some(rule.name.clone()),
+            reports_only: rule.status == Status::Experimental,
+            has_own_flags: rule.has_own_flags,
         })
     }
 
@@ -138,7 +138,7 @@ impl Projector {
         self.policies_for_any_lot(Finding {
             kind,
             lot: None,
-            scenario: None,
+            rule: None,
             reports_only: false,
             has_own_flags: false,
         })

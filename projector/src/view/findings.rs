@@ -1,8 +1,8 @@
-//! Lists the participants of a flag. A scenario's flag stores them. For a flag that the protocol proved, they are read
+//! Lists the participants of a flag. A rule's flag stores them. For a flag that the protocol proved, they are read
 //! on demand from whatever the state still retains; the rest is only in the log.
 
 use super::device::DeviceView;
-use super::scenario::Member;
+use super::rule::Member;
 use crate::apply::decide::POLICY;
 use crate::apply::projector::Projector;
 use crate::apply::working_state::WorkingState;

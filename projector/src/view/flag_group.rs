@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A stable scenario with more undecided flags than this is listed as a group, even if its breakers are closed.
+/// A stable rule with more undecided flags than this is listed as a group, even if its breakers are closed.
 const UNGROUPED_MAX: usize = 50;
 const EXAMPLES_MAX: usize = 3;
 
@@ -29,7 +29,7 @@ const EXAMPLES_MAX: usize = 3;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct FlagGroup {
-    /// A scenario, or the kind of flag that a protocol check raises.
+    /// A rule, or the kind of flag that a protocol check raises.
     pub rule: String,
     /// The rule's own `title`; null if it has none.
     #[serde(default)]
@@ -148,7 +148,7 @@ impl WorkingState {
     fn flag_group<'a>(&self, undecided: &Flags<'a>, rule: &str, through: LogIndex) -> (FlagGroup, Flags<'a>) {
         let mut group =
             FlagGroup { rule: rule.to_owned(), stopped: self.rule_is_stopped(rule), ..FlagGroup::default() };
-        group.title = self.index.scenarios.as_ref().and_then(|rules| rules.get(rule)?.title.clone());
+        group.title = self.index.rules.as_ref().and_then(|rules| rules.get(rule)?.title.clone());
         let mut members = Flags::new();
         for (&at, &flag) in
             undecided.iter().rev().filter(|(_, flag)| self.belongs_to_rule(flag, rule, through))
@@ -217,7 +217,7 @@ impl WorkingState {
 
 impl Projector {
     /// The group of `rule`. Without one, the groups of rules that a circuit breaker has stopped and, unless
-    /// `only_stopped` is set, of scenarios with many flags.
+    /// `only_stopped` is set, of rules with many flags.
     #[must_use]
     pub fn flag_groups(&self, rule: Option<&str>, only_stopped: bool) -> FlagGroups {
         let state = &self.state;

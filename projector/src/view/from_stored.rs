@@ -3,13 +3,13 @@
 use super::api_types::{BanView, FlagDecision, FlagView, OperationView, OrderEnd, RolloutEndView};
 use super::case::{ApprovalView, AskView, DecisionView};
 use super::charts::RegionBar;
-use super::scenario::{AdoptionView, Member, ObservationView, ScenarioFinding};
+use super::rule::{AdoptionView, Member, ObservationView, RuleFinding};
 use crate::state::bans::Ban;
 use crate::state::case::{Approval, Ask, CaseDecision};
 use crate::state::charts::RegionCount;
 use crate::state::command::{Command, CommandResult};
 use crate::state::detection::Adoption;
-use crate::state::flag::{Flag, Participant, Review, ScenarioMatch};
+use crate::state::flag::{Flag, Participant, Review, RuleMatch};
 use crate::state::update::RolloutEnd;
 
 /// Builds a view from the stored fields of the same names, plus the fields given after `;`.
@@ -33,8 +33,8 @@ view_of!(flag: Flag => FlagView {
     found: flag.found.as_deref().map(|found| Box::new(found.into()))
 });
 view_of!(review: Review => FlagDecision { index, stamp, by, reason });
-view_of!(found: ScenarioMatch => ScenarioFinding {
-    scenario, version, reports_only, says, tell_customer, signal, honest, gave_way;
+view_of!(found: RuleMatch => RuleFinding {
+    rule, version, reports_only, says, tell_customer, signal, honest, gave_way;
     members: found.members.iter().map(Into::into).collect(),
     observations: found.observations.iter().map(|it| ObservationView::of(&found.signal, it)).collect()
 });

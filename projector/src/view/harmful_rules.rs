@@ -2,7 +2,7 @@
 
 use crate::apply::projector::Projector;
 use crate::rules::policy::{EscalationStep, Policy};
-use crate::rules::scenario::{Scenario, Status};
+use crate::rules::rule::{Rule, Status};
 use crate::rules::signal::{Field, SignalKind};
 use events::vocabulary::shared::{FlagKind, OperationKind};
 
@@ -10,12 +10,12 @@ impl Projector {
     /// One sentence for each such rule: what it does, and how to replace it.
     #[must_use]
     pub fn harmful_rules(&self) -> Vec<String> {
-        let scenarios = self.scenarios().into_iter().flat_map(|set| set.iter());
-        let scenarios = scenarios.filter(|scenario| takes_cards_for_guesses(scenario)).map(|scenario| {
+        let rules = self.rules().into_iter().flat_map(|set| set.iter());
+        let rules = rules.filter(|rule| takes_cards_for_guesses(rule)).map(|rule| {
             format!(
                 "rule {} counts voided and used codes as guesses. Add `except = {{ known = true }}` to it, or \
                  replace all rules, including your own, with `muster rule adopt --shipped`",
-                scenario.name
+                rule.name
             )
         });
         let policies = self.state.index.reactions.policies.iter().flat_map(|policies| policies.iter());
@@ -26,23 +26,23 @@ impl Projector {
                 policy.name
             )
         });
-        scenarios.chain(policies).collect()
+        rules.chain(policies).collect()
     }
 }
 
-/// Whether a scenario counts existing codes as guesses. A scenario that mentions `known` is assumed to count them on
+/// Whether a rule counts existing codes as guesses. A rule that mentions `known` is assumed to count them on
 /// purpose.
-fn takes_cards_for_guesses(scenario: &Scenario) -> bool {
-    scenario.status == Status::Stable
-        && (scenario.on, scenario.raises) == (SignalKind::CodeRefused, FlagKind::CodeBruteforce)
-        && !scenario.conditions.iter().chain(&scenario.except).any(|(field, _)| *field == Field::Known)
+fn takes_cards_for_guesses(rule: &Rule) -> bool {
+    rule.status == Status::Stable
+        && (rule.on, rule.raises) == (SignalKind::CodeRefused, FlagKind::CodeBruteforce)
+        && !rule.conditions.iter().chain(&rule.except).any(|(field, _)| *field == Field::Known)
 }
 
-/// A policy that names its scenarios, or requires approval, is assumed to be the operator's deliberate choice.
+/// A policy that names its rules, or requires approval, is assumed to be the operator's deliberate choice.
 fn bans_for_guesses(policy: &Policy) -> bool {
     let bans = |rung: &EscalationStep| rung.kind == OperationKind::BanSource && rung.approvals == 0;
     !policy.simulate
-        && policy.scenarios.is_none()
+        && policy.rules.is_none()
         && policy.flags.contains(&FlagKind::CodeBruteforce)
         && policy.ladder.iter().any(bans)
 }

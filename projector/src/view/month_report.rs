@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// The flags of a month, compared with the previous month. Only `by_rule` includes experimental scenarios.
+/// The flags of a month, compared with the previous month. Only `by_rule` includes experimental rules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct MonthReport {
@@ -26,7 +26,7 @@ pub struct MonthReport {
     pub before: FindingCounts,
     /// Each day of the month.
     pub days: Vec<FindingCounts>,
-    /// By scenario name, or by flag kind for flags that the protocol proved. Rows with the most flags come first.
+    /// By rule name, or by flag kind for flags that the protocol proved. Rows with the most flags come first.
     pub by_rule: Vec<ReportRow>,
     pub by_reseller: Vec<ReportRow>,
     pub by_lot: Vec<ReportRow>,
@@ -41,7 +41,7 @@ pub struct MonthReport {
 pub struct ReportRow {
     /// Null for flags that belong to no group, or to several.
     pub name: Option<String>,
-    /// The row is an experimental scenario, whose flags are excluded from all other numbers.
+    /// The row is an experimental rule, whose flags are excluded from all other numbers.
     pub experimental: bool,
     pub total: FindingCounts,
     pub before: FindingCounts,

@@ -1,4 +1,4 @@
-//! Previews the immediate effects of adopting other policies or scenarios. The preview runs the real adoption code on a
+//! Previews the immediate effects of adopting other policies or rules. The preview runs the real adoption code on a
 //! copy of the state.
 
 use crate::apply::decide::ban::BanGuard;
@@ -8,7 +8,7 @@ use crate::apply::projector::Projector;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::rules::policy::{Policy, answering, takes};
-use crate::rules::scenario::{ScenarioSet, Status};
+use crate::rules::rule::{RuleSet, Status};
 use crate::state::escalation::{Escalation, EscalationKey, Phase};
 use crate::state::flag::Flag;
 use crate::state::index::Index;
@@ -102,14 +102,14 @@ impl TrialCopy {
         self.after(|step| step.replace_policies(policies.to_vec()))
     }
 
-    /// Adopts these scenarios in place of the current ones. If an experimental scenario becomes stable, a flag that it
+    /// Adopts these rules in place of the current ones. If an experimental rule becomes stable, a flag that it
     /// raised triggers a response with its next signal.
     #[must_use]
-    pub fn with_scenarios(self, set: &ScenarioSet) -> AdoptionPreview {
+    pub fn with_rules(self, set: &RuleSet) -> AdoptionPreview {
         let is_armed = |flag: &Flag| {
             let found = flag.found.as_ref().filter(|found| found.reports_only);
-            let scenario = found.and_then(|found| set.get(&found.scenario));
-            scenario.is_some_and(|scenario| scenario.status == Status::Stable)
+            let rule = found.and_then(|found| set.get(&found.rule));
+            rule.is_some_and(|rule| rule.status == Status::Stable)
         };
         let open = self.state.index.open_flags.values().copied();
         let armed: Vec<u32> = open.filter(|at| self.state.flags.get(*at).is_some_and(is_armed)).collect();

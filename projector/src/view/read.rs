@@ -5,7 +5,7 @@ use super::breaker::BreakerView;
 use super::charts::Charts;
 use super::device::DeviceView;
 use super::device_history::DeviceHistoryLine;
-use super::scenario::{AdoptionView, AllowanceView};
+use super::rule::{AdoptionView, AllowanceView};
 use crate::apply::projector::Projector;
 use crate::apply::sessions::judgement::Judgement;
 use crate::rules::policy::select::{PROVEN, PolicyTargets};
@@ -216,13 +216,13 @@ impl Projector {
         self.state.flags_of(subject)
     }
 
-    /// When and by whom the scenarios were adopted.
+    /// When and by whom the rules were adopted.
     #[must_use]
     pub fn adoption(&self) -> Option<AdoptionView> {
         self.state.detection.adopted.as_ref().map(Into::into)
     }
 
-    /// Subjects that scenarios do not flag.
+    /// Subjects that rules do not flag.
     pub fn allowances(&self) -> impl Iterator<Item = AllowanceView> + '_ {
         self.state.detection.allowances()
     }
@@ -293,7 +293,7 @@ impl Projector {
         let mut counts: BTreeMap<_, _> = self.active_rules().map(|rule| (rule.to_owned(), 0)).collect();
         for (rule, count) in &self.state.index.open_flags_by_rule {
             // Before a cluster adopts rules, its built-in counters are named by their kinds.
-            let is_active = counts.contains_key(rule) || self.scenarios().is_none();
+            let is_active = counts.contains_key(rule) || self.rules().is_none();
             let name = if is_active { rule } else { "(removed)" };
             *counts.entry(name.to_owned()).or_default() += count;
         }
@@ -302,7 +302,7 @@ impl Projector {
 
     /// The names of the rules in force and of the protocol checks.
     pub(crate) fn active_rules(&self) -> impl Iterator<Item = &str> {
-        let rules = self.scenarios().into_iter().flat_map(|set| set.iter()).map(|rule| rule.name.as_str());
+        let rules = self.rules().into_iter().flat_map(|set| set.iter()).map(|rule| rule.name.as_str());
         rules.chain(PROVEN.iter().map(|kind| kind.as_str()))
     }
 
@@ -371,8 +371,8 @@ impl Projector {
     /// What policies can select now.
     #[must_use]
     pub fn selectable(&self) -> PolicyTargets {
-        let scenarios = self.scenarios().map(PolicyTargets::scenarios_of).unwrap_or_default();
-        PolicyTargets { scenarios, lots: Some(self.lots().map(|lot| lot.lot).collect()) }
+        let rules = self.rules().map(PolicyTargets::rules_of).unwrap_or_default();
+        PolicyTargets { rules, lots: Some(self.lots().map(|lot| lot.lot).collect()) }
     }
 }
 

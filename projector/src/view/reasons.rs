@@ -19,7 +19,7 @@ use events::vocabulary::shared::{FlagKind, OperationKind};
 macro_rules! sentences {
     ($flag:ty, $raises:expr) => {
         impl $flag {
-            /// The flag's kind, if its evidence supports the standard sentence for that kind. A scenario may raise any
+            /// The flag's kind, if its evidence supports the standard sentence for that kind. A rule may raise any
             /// kind for any signal.
             #[must_use]
             pub fn shown_kind(&self) -> Option<FlagKind> {
@@ -67,13 +67,13 @@ macro_rules! sentences {
                 }
             }
 
-            /// A one-sentence description of the flag; `None` if no scenario raised it.
+            /// A one-sentence description of the flag; `None` if no rule raised it.
             #[must_use]
             pub fn says(&self) -> Option<String> {
                 let found = self.found.as_ref()?;
                 if found.says.is_empty() {
-                    let (scenario, signal, subject) = (&found.scenario, &found.signal, self.subject.name());
-                    return Some(format!("rule {scenario} counted {signal} signals of {subject}"))
+                    let (rule, signal, subject) = (&found.rule, &found.signal, self.subject.name());
+                    return Some(format!("rule {rule} counted {signal} signals of {subject}"))
                         .filter(|_| !signal.is_empty());
                 }
                 let says = found.says.replace("{count}", &self.count.to_string());

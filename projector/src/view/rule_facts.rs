@@ -2,8 +2,8 @@
 
 use super::find::among;
 use crate::apply::projector::Projector;
-use crate::rules::scenario::Scenario;
-use crate::rules::scenario::limits::PLACES_MAX;
+use crate::rules::rule::Rule;
+use crate::rules::rule::limits::PLACES_MAX;
 use crate::state::counts::EVIDENCE_KEPT;
 use crate::state::observations::{OBSERVATIONS_KEPT, Observation};
 use events::ids::{AddressDigest, CustomerDigest, Slot};
@@ -52,7 +52,7 @@ impl Projector {
 
     /// Estimates the rule's memory in bytes if every subject of today's fleet fills its bucket.
     #[must_use]
-    pub fn rule_memory_when_full(&self, rule: &Scenario) -> u64 {
+    pub fn rule_memory_when_full(&self, rule: &Rule) -> u64 {
         let keys = |field| self.state.population(field).unwrap_or(PLACES_MAX);
         let bucket = match (rule.capacity as usize, rule.distinct, self.state.population(rule.group_by)) {
             (0, ..) if rule.share.is_none() => 0,

@@ -2,7 +2,7 @@
 //! otherwise silently match nothing.
 
 use crate::apply::projector::Projector;
-use crate::rules::scenario::Scenario;
+use crate::rules::rule::Rule;
 use crate::rules::signal::{Field, Value};
 use crate::text::names::{did_you_mean, same};
 use crate::text::{names, near};
@@ -11,7 +11,7 @@ use events::ids::SourceId;
 use events::vocabulary::shared::FlagKind;
 use std::collections::BTreeSet;
 
-/// The maximum number of unknown names reported per scenario, because each suggestion scans all names.
+/// The maximum number of unknown names reported per rule, because each suggestion scans all names.
 const NAMES_SHOWN_MAX: usize = 4;
 
 impl Projector {
@@ -101,7 +101,7 @@ impl Projector {
         let mut known: BTreeSet<_> =
             self.active_rules().chain(self.flags().map(|flag| flag.rule())).collect();
         // Before a cluster adopts rules, its built-in counters are named by their kinds.
-        if self.scenarios().is_none() {
+        if self.rules().is_none() {
             known.extend(FlagKind::ALL.iter().map(|kind| kind.as_str()));
         }
         names::unknown("rule", name, known)
@@ -181,10 +181,10 @@ impl Projector {
         }
     }
 
-    /// Warnings for the first unknown names in a scenario's conditions.
+    /// Warnings for the first unknown names in a rule's conditions.
     #[must_use]
-    pub fn unknown_names_in(&self, scenario: &Scenario) -> Vec<String> {
-        let conditions = scenario.all_conditions().flat_map(|(_, conditions)| conditions);
+    pub fn unknown_names_in(&self, rule: &Rule) -> Vec<String> {
+        let conditions = rule.all_conditions().flat_map(|(_, conditions)| conditions);
         let named = conditions.flat_map(|(field, values)| values.iter().map(move |value| (*field, value)));
         let unknown = |named: (Field, &Value)| match named {
             (_, Value::Subject(subject)) => self.unknown_name(subject),

@@ -90,7 +90,7 @@ impl Projector {
             }
         };
         let subject = FlagSubject::Device(entry.device);
-        let rules = self.scenarios().into_iter().flat_map(|set| set.iter());
+        let rules = self.rules().into_iter().flat_map(|set| set.iter());
         rules
             .filter(|rule| rule.on == signal && rule.group_by == Field::Device && rule.after.is_none())
             .any(|rule| self.open_flag(rule.flag_class(), &subject).is_none_or(|flag| !flag.is_about_usage()))

@@ -170,7 +170,7 @@ fn two_devices_race_for_one_code_and_the_first_commit_wins() {
     let mut second = terminal::burned(&mut world, 2);
     let events = [first.activation(&world, Some(code(9))), second.activation(&world, Some(code(9)))];
     let outcomes = world.commit(&events.map(Into::into));
-    assert!(matches!(outcomes[0], Outcome::Activated(_)));
+    std::assert_matches!(outcomes[0], Outcome::Activated(_));
     assert_eq!(outcomes[1], Outcome::Refused(RejectionReason::CodeRefused));
 }
 
@@ -254,7 +254,7 @@ fn rule_6_a_third_rekey_within_the_hour_is_rate_limited_unless_it_is_a_retry() {
     assert_eq!(granted(world.tell(first)), grant);
     world.wait(REKEY_REST_MILLIS);
     let later = terminal.activation(&world, None);
-    assert!(matches!(world.tell(later), Outcome::Activated(_)));
+    std::assert_matches!(world.tell(later), Outcome::Activated(_));
 }
 
 #[test]

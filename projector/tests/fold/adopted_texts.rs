@@ -1,15 +1,15 @@
-//! Golden tests for scenario and policy texts that a log may contain. Nodes parse them again at every start, so each
+//! Golden tests for rule and policy texts that a log may contain. Nodes parse them again at every start, so each
 //! later version must accept them and give them the same meaning.
 //!
 //! `adopted/*/NAME.toml` is a text as an operator writes it, and `NAME.json` is its parsed meaning. A log stores
-//! scenarios in their canonical form, `NAME.logged.toml`. `MUSTER_WRITE_GOLDEN=1 cargo nextest run -p projector
+//! rules in their canonical form, `NAME.logged.toml`. `MUSTER_WRITE_GOLDEN=1 cargo nextest run -p projector
 //! adopted` writes missing files and never changes an existing one.
 
 #![allow(clippy::disallowed_methods, reason = "a test that keeps texts; the library touches no file")]
 
 use events::vocabulary::shared::FlagKind;
 use projector::policy::{self, EscalationStep, Policy};
-use projector::scenario::{Conditions, Scenario, ScenarioSet};
+use projector::rule::{Conditions, Rule, RuleSet};
 use projector::signal::{self, Field};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -49,26 +49,26 @@ fn of_conditions(conditions: &Conditions) -> Value {
     Value::Object(conditions.iter().map(condition).collect())
 }
 
-fn of_scenario(scenario: &Scenario) -> Value {
+fn of_rule(rule: &Rule) -> Value {
     let mut meaning = json!({
-        "name": scenario.name,
-        "version": scenario.version,
-        "status": scenario.status.as_str(),
-        "says": scenario.says,
-        "on": scenario.on.as_str(),
-        "where": of_conditions(&scenario.conditions),
-        "except": of_conditions(&scenario.except),
-        "group_by": scenario.group_by.as_str(),
-        "distinct": scenario.distinct.map(|field| field.as_str()),
-        "capacity": scenario.capacity,
-        "leak_every_millis": scenario.leak_every_millis,
-        "raises": scenario.raises.as_str(),
-        "honest": scenario.honest,
+        "name": rule.name,
+        "version": rule.version,
+        "status": rule.status.as_str(),
+        "says": rule.says,
+        "on": rule.on.as_str(),
+        "where": of_conditions(&rule.conditions),
+        "except": of_conditions(&rule.except),
+        "group_by": rule.group_by.as_str(),
+        "distinct": rule.distinct.map(|field| field.as_str()),
+        "capacity": rule.capacity,
+        "leak_every_millis": rule.leak_every_millis,
+        "raises": rule.raises.as_str(),
+        "honest": rule.honest,
     });
-    if !scenario.tell_customer.is_empty() {
-        meaning["tell_customer"] = json!(scenario.tell_customer);
+    if !rule.tell_customer.is_empty() {
+        meaning["tell_customer"] = json!(rule.tell_customer);
     }
-    for (key, other) in [("after", &scenario.after), ("without", &scenario.without)] {
+    for (key, other) in [("after", &rule.after), ("without", &rule.without)] {
         if let Some(other) = other {
             meaning[key] = json!({
                 "signal": other.signal.as_str(),
@@ -78,18 +78,18 @@ fn of_scenario(scenario: &Scenario) -> Value {
             });
         }
     }
-    for (key, text) in [("title", &scenario.title), ("summary", &scenario.summary)] {
+    for (key, text) in [("title", &rule.title), ("summary", &rule.summary)] {
         if let Some(text) = text {
             meaning[key] = json!(text);
         }
     }
-    if scenario.has_own_flags {
+    if rule.has_own_flags {
         meaning["has_own_flags"] = json!(true);
     }
-    if let Some(share) = scenario.share {
+    if let Some(share) = rule.share {
         meaning["share_of_10000"] = json!(share);
     }
-    if let Some(minutes) = scenario.utc_offset_minutes {
+    if let Some(minutes) = rule.utc_offset_minutes {
         meaning["utc_offset_minutes"] = json!(minutes);
     }
     meaning
@@ -115,7 +115,7 @@ fn of_policy(policy: &Policy) -> Value {
     json!({
         "name": policy.name,
         "flags": flags,
-        "scenarios": policy.scenarios,
+        "scenarios": policy.rules,
         "lots": policy.lots,
         "ladder": policy.ladder.iter().map(step).collect::<Vec<_>>(),
         "quiet_ms": policy.quiet_ms,
@@ -123,17 +123,17 @@ fn of_policy(policy: &Policy) -> Value {
     })
 }
 
-fn read_scenarios(path: &Path, text: &str) -> ScenarioSet {
-    ScenarioSet::read_adopted(text).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+fn read_rules(path: &Path, text: &str) -> RuleSet {
+    RuleSet::read_adopted(text).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 #[test]
-fn every_version_reads_the_same_scenarios_from_an_adopted_text() {
+fn every_version_reads_the_same_rules_from_an_adopted_text() {
     for (path, text) in written("scenarios") {
-        let logged = kept(&path.with_extension("logged.toml"), || read_scenarios(&path, &text).text());
+        let logged = kept(&path.with_extension("logged.toml"), || read_rules(&path, &text).text());
         for text in [&text, &text.replace('\n', "\r\n"), &logged] {
-            let scenarios = read_scenarios(&path, text);
-            assert_meaning(&path, &scenarios.iter().map(of_scenario).collect());
+            let rules = read_rules(&path, text);
+            assert_meaning(&path, &rules.iter().map(of_rule).collect());
         }
     }
 }
@@ -161,11 +161,11 @@ fn every_version_accepts_the_rule_counts_and_text_sizes_that_the_first_version_d
             "x".repeat(filler)
         )
     };
-    // An empty line separates two scenarios.
-    let filler = 49_152 / 64 - 1 - ScenarioSet::read_adopted(&one(0, 0)).unwrap().text().len();
-    let scenarios: String = (0..64).map(|at| one(at, filler + usize::from(at == 0))).collect();
-    let scenarios = ScenarioSet::read_adopted(&scenarios).unwrap();
-    assert_eq!((scenarios.len(), scenarios.text().len()), (64, 49_152));
+    // An empty line separates two rules.
+    let filler = 49_152 / 64 - 1 - RuleSet::read_adopted(&one(0, 0)).unwrap().text().len();
+    let rules: String = (0..64).map(|at| one(at, filler + usize::from(at == 0))).collect();
+    let rules = RuleSet::read_adopted(&rules).unwrap();
+    assert_eq!((rules.len(), rules.text().len()), (64, 49_152));
 
     let one =
         |at| format!("[policy.p{at}]\nwhen = {{ scenario = \"s{at}\" }}\nladder = [{{ notify = true }}]\n");

@@ -15,8 +15,8 @@ use events::vocabulary::{
     SourceBanned, SourceUnbanned, StepApproved, StepRejected, SubjectAllowed, TamperReported,
 };
 use projector::policy::SHIPPED;
-use projector::scenario::{
-    BackTest, BackTestReport, Comparison, FleetWatch, Reactions, ScenarioSet, TrialRules, TrialStart, cases,
+use projector::rule::{
+    BackTest, BackTestReport, Comparison, FleetWatch, Reactions, RuleSet, TrialRules, TrialStart, cases,
     shipped,
 };
 use projector::view::FlagSubject;
@@ -171,10 +171,10 @@ fn rules_adopted_at_a_given_time_do_not_affect_earlier_events() {
     be_cloned(&mut world, &mut fleet[1]);
     let set = "[scenario.replay]\nstatus = \"stable\"\non = \"replayed\"\ngroup_by = \"source\"\ncapacity = 3\n\
                leak_every = \"1h\"\nraises = \"replay\"\n";
-    let scenarios = Some(ScenarioSet::read(set).unwrap());
+    let rules = Some(RuleSet::read(set).unwrap());
     let report = tried(
         &world,
-        TrialRules { scenarios, since, policies: Some(clones("{ notify = true }")), beside: false },
+        TrialRules { rules, since, policies: Some(clones("{ notify = true }")), beside: false },
     );
     assert_eq!(report.reactions.steps[&OperationKind::Restrict], devices(1, 0, 0, 1), "{report:#?}");
     assert_eq!(report.gained.len(), 1, "{report:#?}");
@@ -218,7 +218,7 @@ fn a_back_test_reproduces_operator_approvals_bans_and_exemptions() {
     for (case, approver) in [(0, "ada"), (0, "kim"), (1, "kim")] {
         world.accept(StepApproved { case, approver: approver.into(), by: by(), reason: reason() });
     }
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     world.accept(StepRejected { case: 2, by: by(), reason: reason() });
 
     let cause = Cause::Operator { name: by(), reason: reason() };
@@ -292,7 +292,7 @@ fn a_challenge_escalated_to_operators_is_also_escalated_in_a_back_test() {
 }
 
 #[test]
-fn a_scenario_on_record_flags_also_flags_their_lot_in_a_back_test() {
+fn a_rule_on_record_flags_also_flags_their_lot_in_a_back_test() {
     let mut world = World::new();
     let (by, reason) = ("ada".to_owned(), "a test".to_owned());
     world.accept(ScenariosAdopted { text: shipped().text(), by, reason });
@@ -319,21 +319,21 @@ fn a_back_test_counts_a_license_acquired_after_the_device_was_first_seen() {
     let moved = "[scenario.moved]\non = \"license_moved\"\nWHERE\ngroup_by = \"device\"\n\
                  capacity = 0\nleak_every = \"1d\"\nraises = \"code_reuse\"\n";
     let moved = moved.replace("WHERE", &format!("where = {{ lot = \"{LOT}\" }}"));
-    let scenarios = Some(ScenarioSet::read(&moved).unwrap());
-    let report = tried(&world, TrialRules { scenarios, ..TrialRules::default() });
-    assert_eq!((report.scenarios[0].devices, report.scenarios[0].licensed), (1, 1), "{report:#?}");
+    let rules = Some(RuleSet::read(&moved).unwrap());
+    let report = tried(&world, TrialRules { rules, ..TrialRules::default() });
+    assert_eq!((report.rules[0].devices, report.rules[0].licensed), (1, 1), "{report:#?}");
 }
 
 #[test]
-fn a_scenario_without_matches_reports_how_close_it_came_to_its_threshold() {
+fn a_rule_without_matches_reports_how_close_it_came_to_its_threshold() {
     let mut world = World::new();
     world.refuse("garage-8", RejectionReason::Replayed, None, 2);
     world.refuse("garage-9", RejectionReason::Replayed, None, 3);
     let quiet = "[scenario.quiet]\non = \"replayed\"\ngroup_by = \"source\"\ncapacity = 5\nleak_every = \"1d\"\n\
                  raises = \"replay\"\n";
-    let scenarios = Some(ScenarioSet::read(quiet).unwrap());
-    let report = tried(&world, TrialRules { scenarios, ..TrialRules::default() });
-    let quiet = &report.scenarios[0];
+    let rules = Some(RuleSet::read(quiet).unwrap());
+    let report = tried(&world, TrialRules { rules, ..TrialRules::default() });
+    let quiet = &report.rules[0];
     assert_eq!((quiet.raised, quiet.capacity, quiet.counted.signals, quiet.counted.most), (0, 5, 5, 3));
     assert_eq!(quiet.counted.about, Some(FlagSubject::Source(source("garage-9"))));
 }
@@ -350,12 +350,9 @@ fn a_manual_license_suspension_counts_once_both_live_and_in_a_back_test() {
         let license = world.fold.device(owner.slot).unwrap().license().unwrap();
         world.accept(LicenseSuspended { license, by: by.clone(), reason: reason.clone() });
         assert_eq!(world.flags().len(), flags);
-        let scenarios = Some(ScenarioSet::read(rule).unwrap());
-        let report = tried(&world, TrialRules { scenarios, ..TrialRules::default() });
-        assert_eq!(
-            (report.scenarios[0].raised, report.gained_count, report.lost_count),
-            (flags as u32, 0, 0)
-        );
+        let rules = Some(RuleSet::read(rule).unwrap());
+        let report = tried(&world, TrialRules { rules, ..TrialRules::default() });
+        assert_eq!((report.rules[0].raised, report.gained_count, report.lost_count), (flags as u32, 0, 0));
         assert_eq!(Vec::from_iter(report.flags_by_rule.keys()), vec!["payments-taken-back"; flags]);
     }
 }
@@ -378,10 +375,10 @@ fn the_silence_signal_includes_how_long_the_license_was_used() {
 }
 
 #[test]
-fn a_scenario_can_count_what_happens_at_night_only() {
+fn a_rule_can_count_what_happens_at_night_only() {
     let rule = "[scenario.after-closing]\non = \"activated\"\nwhere = { hour = [22, 23, 0, 1, 2, 3] }\ngroup_by = \"source\"\n\
                 distinct = \"device\"\ncapacity = 2\nleak_every = \"1d\"\nraises = \"code_reuse\"\n";
-    let set = ScenarioSet::read(rule).unwrap();
+    let set = RuleSet::read(rule).unwrap();
     // Cases begin at 8 o'clock.
     for (after, raises) in [("0s", "nothing"), ("15h", "code_reuse")] {
         let case = format!(
@@ -391,7 +388,7 @@ fn a_scenario_can_count_what_happens_at_night_only() {
         let tried = cases::read(&case).unwrap()[0].run(&set).unwrap();
         assert!(tried.passed, "{after}: {}", tried.why);
     }
-    let never = ScenarioSet::read(&rule.replace("[22, 23, 0, 1, 2, 3]", "24")).unwrap_err();
+    let never = RuleSet::read(&rule.replace("[22, 23, 0, 1, 2, 3]", "24")).unwrap_err();
     assert!(never.what.contains("`hour` must be 0 to 23"), "{never}");
 }
 
@@ -406,8 +403,8 @@ fn a_back_test_counts_the_adopted_rules_that_it_drops() {
     let text = ["a", "b", "c"].map(rule).concat();
     world.accept(ScenariosAdopted { text, by: "ada".to_owned(), reason: "a test".to_owned() });
     for (name, beside, dropped) in [("a", false, 2), ("new", false, 3), ("new", true, 0)] {
-        let scenarios = Some(ScenarioSet::read(&rule(name)).unwrap());
-        let report = tried(&world, TrialRules { scenarios, beside, ..TrialRules::default() });
+        let rules = Some(RuleSet::read(&rule(name)).unwrap());
+        let report = tried(&world, TrialRules { rules, beside, ..TrialRules::default() });
         assert_eq!(report.dropped_rules, dropped, "{name}");
     }
 }

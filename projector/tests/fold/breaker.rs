@@ -62,7 +62,7 @@ fn a_rule_that_flags_every_new_customer_is_stopped_for_a_day_and_then_for_a_week
 fn the_fleet_circuit_breaker_reports_the_limit_reached_and_closes_after_its_period() {
     let mut world = World::of_level(13);
     let policy = "[policy.replay]\nwhen = { flag = \"replay\" }\nladder = [{ ban_source = \"1h\" }]\n";
-    world.adopt(&projector::scenario::shipped().for_level(13).text(), policy);
+    world.adopt(&projector::rule::shipped().for_level(13).text(), policy);
     world.commit(&[device(1).into()]);
     for shop in 0..31 {
         world.refuse(
@@ -77,7 +77,7 @@ fn the_fleet_circuit_breaker_reports_the_limit_reached_and_closes_after_its_peri
     let breaker = world.fold.breaker();
     assert_eq!((breaker.open, breaker.period, breaker.window_millis), (true, BreakerPeriod::Day, DAY));
     assert_eq!(breaker.counts(), "2 of 10 within an hour, 30 of 30 within a day, 30 of 50 within a week");
-    assert!(matches!(world.fold.held_steps()[0].1.subject, FlagSubject::Source(_)));
+    std::assert_matches!(world.fold.held_steps()[0].1.subject, FlagSubject::Source(_));
     world.wait(breaker.until.millis_since(world.now()) - 1_000);
     assert!(world.fold.breaker().open);
     world.wait(1_000);

@@ -92,7 +92,7 @@ pub(crate) fn lose_a_challenge(world: &mut World, honest: &mut Terminal) -> Term
     // Do not repeat the random values of an earlier copy.
     honest.entropy += 1_000_000;
     let mut copy = be_cloned(world, honest);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]);
     both_speak(world, honest, &mut copy, 3);
     assert_eq!(world.legitimacy(honest.id), Legitimacy::Suspect, "both are served and asked");
     honest.rekey(world);
@@ -106,7 +106,7 @@ pub(crate) fn lose_a_challenge(world: &mut World, honest: &mut Terminal) -> Term
 fn the_holder_with_the_stronger_proof_keeps_its_license_and_the_copy_is_restricted() {
     let (mut world, mut honest) = asking(ANSWERS_CHALLENGES);
     let mut copy = be_cloned(&mut world, &mut honest);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]);
     both_speak(&mut world, &mut honest, &mut copy, 3);
     let asked = factors(&[Factor::Otp, Factor::Signature]);
     assert_eq!((asks(&world, &honest), asks(&world, &copy)), (asked, asked));
@@ -117,7 +117,7 @@ fn the_holder_with_the_stronger_proof_keeps_its_license_and_the_copy_is_restrict
     both_speak(&mut world, &mut honest, &mut copy, 2);
     world.wait(15 * MINUTE);
     assert_eq!(standing(&world, &honest), Legitimacy::Legitimate);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]);
     both_speak(&mut world, &mut honest, &mut copy, 2);
     assert_eq!(standing(&world, &honest), Legitimacy::Legitimate);
     assert_eq!(standing(&world, &copy), Legitimacy::Restricted);
@@ -163,7 +163,7 @@ fn if_both_terminals_give_every_proof_only_the_activation_code_begins_a_new_root
     copy.rekey(&mut world);
     world.wait(15 * MINUTE);
     ignore_the_prompt(&mut world, &mut honest, &mut copy);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]), "a full copy proves the same");
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }], "a full copy proves the same");
     both_speak(&mut world, &mut honest, &mut copy, 2);
     for terminal in [&honest, &copy] {
         assert_eq!(standing(&world, terminal), Legitimacy::Restricted);
@@ -197,7 +197,7 @@ fn a_customer_types_the_code_although_nobody_asked_for_proof_before_the_restrict
     honest.activate(&mut world, code(1));
     assert_eq!(honest.beat(&mut world), COMMITTED);
     let mut copy = be_cloned(&mut world, &mut honest);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     both_speak(&mut world, &mut honest, &mut copy, 1);
     for terminal in [&honest, &copy] {
         assert_eq!(standing(&world, terminal), Legitimacy::Restricted);
@@ -236,7 +236,7 @@ fn before_level_11_first_release_agents_are_neither_challenged_nor_penalized() {
     honest.abilities = ANSWERS_CHALLENGES;
     assert!(honest.resume(&mut world), "with newer software");
     assert_eq!(honest.beat(&mut world), COMMITTED);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn if_one_holder_cannot_be_challenged_operators_decide_and_their_step_affects_on
     copy.abilities = 0;
     assert!(copy.resume(&mut world));
     let seen = copy.resumption(&world);
-    assert!(matches!(world.tell(seen), Outcome::Resumed(_)));
+    std::assert_matches!(world.tell(seen), Outcome::Resumed(_));
     assert_eq!(copy.beat(&mut world), COMMITTED);
     // A node logs this when an agent reports fewer capabilities than before.
     let told = events::vocabulary::AbilitiesSeen {

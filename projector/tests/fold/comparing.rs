@@ -1,13 +1,13 @@
 //! Rules that compare a signal with the group size, other signals, local time, or earlier hardware components.
 
-use crate::scenarios::guarded;
+use crate::rules::guarded;
 use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, LOT, World, code, source};
 use events::ids::AddressDigest;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{ComponentKind, FlagKind};
 use events::vocabulary::{ConnectionSeen, DeviceActivated, LevelRaised, ScenariosAdopted};
-use projector::scenario::{BackTest, ScenarioSet, TrialRules, cases, limits};
+use projector::rule::{BackTest, RuleSet, TrialRules, cases, limits};
 use projector::view::FlagSubject;
 use projector::{Decline, Outcome, Projector};
 
@@ -21,7 +21,7 @@ fn adopt(world: &mut World, text: &str) -> Outcome {
 fn judging_by(fields: &str) -> World {
     let mut world = World::new();
     assert_eq!(
-        adopt(&mut world, &ScenarioSet::read(&format!("{RULE}{fields}")).unwrap().text()),
+        adopt(&mut world, &RuleSet::read(&format!("{RULE}{fields}")).unwrap().text()),
         Outcome::Accepted
     );
     world
@@ -198,13 +198,13 @@ fn a_signal_sequence_counts_only_in_order_in_the_same_group_and_within_the_time_
 }
 
 fn raised(fields: &str, case: &str) -> Vec<projector::view::FlagView> {
-    let set = ScenarioSet::read(&format!("{RULE}{fields}")).unwrap();
+    let set = RuleSet::read(&format!("{RULE}{fields}")).unwrap();
     let case = cases::read(&format!("[[case]]\nname = \"a\"\nraises = \"nothing\"\n{case}")).unwrap();
     case[0].run(&set).unwrap().flags
 }
 
 #[test]
-fn pending_signals_per_scenario_are_bounded_and_flags_report_evictions() {
+fn pending_signals_per_rule_are_bounded_and_flags_report_evictions() {
     let times = limits::PLACES_MAX + 5;
     let flags = raised(
         &NEVER_AGAIN
@@ -291,10 +291,10 @@ fn an_invalid_comparison_is_rejected_with_its_line() {
         (other("signal = \"replayed\", same = \"device\", within = \"1d\""), "`replayed`: source, region"),
         (other("signal = \"fork\", same = \"device\", whithin = \"1d\""), "did you mean `within`"),
     ] {
-        let error = ScenarioSet::read(&format!("{good}{line}")).unwrap_err();
+        let error = RuleSet::read(&format!("{good}{line}")).unwrap_err();
         assert!(error.lines().any(|(at, what)| at == 8 && what.contains(says)), "{line}: {error}");
     }
-    let refusal = |fields: &str| ScenarioSet::read(&format!("{RULE}{fields}")).unwrap_err().to_string();
+    let refusal = |fields: &str| RuleSet::read(&format!("{RULE}{fields}")).unwrap_err().to_string();
     assert!(
         refusal("on = \"fork\"\ngroup_by = \"device\"\ncapacity = 1\nper_device = 1")
             .contains("`group_by` is one of")

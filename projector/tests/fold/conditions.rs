@@ -51,7 +51,7 @@ fn a_rule_update_replaces_only_the_version_that_its_sender_read() {
         );
         PoliciesAdopted { text, by: "kim".into(), reason: "tried".into() }.into()
     };
-    let scenarios = |capacity: u32| -> Event {
+    let rules = |capacity: u32| -> Event {
         let text = format!(
             "[scenario.forks]\non = \"fork\"\ngroup_by = \"device\"\ncapacity = {capacity}\nleak_every = \"2h\"\n\
              raises = \"simulator\"\n"
@@ -59,10 +59,9 @@ fn a_rule_update_replaces_only_the_version_that_its_sender_read() {
         ScenariosAdopted { text, by: "kim".into(), reason: "tried".into() }.into()
     };
     let mut world = World::new();
-    for (subject, hers, his) in [
-        (WriteSubject::Policies, policies(1), policies(2)),
-        (WriteSubject::Scenarios, scenarios(5), scenarios(6)),
-    ] {
+    for (subject, hers, his) in
+        [(WriteSubject::Policies, policies(1), policies(2)), (WriteSubject::Rules, rules(5), rules(6))]
+    {
         assert_eq!(world.commit(&[unchanged(subject, 0), hers])[1], Outcome::Accepted, "there were none");
         let adopted = world.applied();
         assert_eq!(world.commit(&[unchanged(subject, adopted - 1), his.clone()])[1], CHANGED);

@@ -7,7 +7,7 @@ use events::limits::LEAK_ENTRIES_MAX;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use events::vocabulary::signal::LeakCount;
 use events::vocabulary::{ConnectionsLeaked, LevelRaised, ScenariosAdopted};
-use projector::scenario::shipped;
+use projector::rule::shipped;
 use projector::view::FlagSubject;
 use projector::{Decline, Outcome};
 

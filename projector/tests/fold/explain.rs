@@ -14,7 +14,7 @@ use events::vocabulary::{
     CaseDecided, ChallengeOrdered, FlagCleared, LicenseSuspended, PoliciesAdopted, ScenariosAdopted,
     SourceBanned,
 };
-use projector::scenario::ScenarioSet;
+use projector::rule::RuleSet;
 use projector::view::{Explanation, FlagSubject};
 use projector::{CaseStatus, CaseView, Decline, Outcome, WantBan};
 
@@ -171,7 +171,7 @@ fn the_message_of_a_rule_reaches_support_verbatim_and_only_agents_that_support_i
     let adopted = ScenariosAdopted { text: rule, by: "ada".into(), reason: "a test".into() };
     assert_eq!(World::of_level(10).tell(adopted), Outcome::Declined(Decline::Malformed));
     for words in ["", "two\\nlines", "\\u001b[2J", "\\u202eevil", &"ü".repeat(121)] {
-        let refused = ScenarioSet::read_adopted(&format!("{NEW_CUSTOMERS}tell_customer = \"{words}\"\n"));
+        let refused = RuleSet::read_adopted(&format!("{NEW_CUSTOMERS}tell_customer = \"{words}\"\n"));
         assert!(refused.unwrap_err().to_string().contains("at most 240 bytes"), "{words}");
     }
 }

@@ -87,12 +87,12 @@ fn rule_21_a_station_imports_up_to_its_quota_and_no_more() {
     world.accept(station(small, 2));
     let of_small = |unit| DeviceProvisioned { station: small, ..device(unit) };
     for unit in [1, 2] {
-        assert!(matches!(world.tell(of_small(unit)), Outcome::Imported { .. }));
+        std::assert_matches!(world.tell(of_small(unit)), Outcome::Imported { .. });
     }
     declined(&mut world, of_small(3), Decline::QuotaExhausted);
     assert_eq!(world.tell(of_small(2)), Outcome::Duplicate, "what was imported stays so");
     world.accept(station(small, 3));
-    assert!(matches!(world.tell(of_small(3)), Outcome::Imported { .. }));
+    std::assert_matches!(world.tell(of_small(3)), Outcome::Imported { .. });
 }
 
 #[test]

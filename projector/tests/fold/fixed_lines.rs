@@ -7,7 +7,7 @@ use events::ids::AddressDigest;
 use events::vocabulary::network::{DescribedNetwork, NetworkFacts, NetworkKind};
 use events::vocabulary::{ConnectionSeen, NetworksDescribed};
 use projector::policy;
-use projector::scenario::shipped;
+use projector::rule::shipped;
 
 /// A network, its provider, and the hours that the terminal stays there. Providers from 100 on are abroad.
 pub(crate) type Stay = (u8, u32, u64);

@@ -11,7 +11,7 @@ use events::vocabulary::signal::RefusedCode;
 use events::vocabulary::{
     CodeVoided, CodesRefused, FlagCleared, LevelRaised, PoliciesAdopted, ScenariosAdopted, StepApproved,
 };
-use projector::scenario::shipped;
+use projector::rule::shipped;
 use projector::view::FlagSubject;
 use projector::{Change, Decline, Outcome};
 
@@ -19,12 +19,12 @@ const MINUTE: u64 = 60_000;
 /// The connection of every [`Terminal`].
 const SHOP: &str = "home-1";
 /// The rules that release 8917827 shipped.
-const RELEASED_SCENARIOS: &str = include_str!("../adopted/scenarios/shipped.logged.toml");
+const RELEASED_RULES: &str = include_str!("../adopted/rules/shipped.logged.toml");
 const RELEASED_POLICIES: &str = include_str!("../adopted/policies/shipped.toml");
 
-fn world_with(level: u16, scenarios: &str, policies: &str) -> World {
+fn world_with(level: u16, rules: &str, policies: &str) -> World {
     let mut world = World::of_level(level);
-    world.accept(ScenariosAdopted { text: scenarios.into(), by: "ada".into(), reason: "a test".into() });
+    world.accept(ScenariosAdopted { text: rules.into(), by: "ada".into(), reason: "a test".into() });
     world.accept(PoliciesAdopted { text: policies.into(), by: "ada".into(), reason: "a test".into() });
     world
 }
@@ -70,11 +70,11 @@ fn refusals_of_existing_codes_raise_no_flag_but_are_counted_for_the_source() {
 
 #[test]
 fn the_released_rules_ban_the_shop_in_an_old_log_but_not_after_the_level_is_raised() {
-    let mut old = world_with(10, RELEASED_SCENARIOS, RELEASED_POLICIES);
+    let mut old = world_with(10, RELEASED_RULES, RELEASED_POLICIES);
     sell_misprinted_cards(&mut old);
     assert!(old.fold.is_banned(&source(SHOP)));
 
-    let mut upgraded = world_with(10, RELEASED_SCENARIOS, RELEASED_POLICIES);
+    let mut upgraded = world_with(10, RELEASED_RULES, RELEASED_POLICIES);
     upgraded.accept(LevelRaised { level: 11 });
     sell_misprinted_cards(&mut upgraded);
     assert_eq!(upgraded.flags(), [(FlagKind::CodeBruteforce, FlagSubject::Source(source(SHOP)))]);
@@ -83,7 +83,7 @@ fn the_released_rules_ban_the_shop_in_an_old_log_but_not_after_the_level_is_rais
 
 #[test]
 fn the_released_rules_are_reported_as_harmful_and_the_current_ones_are_not() {
-    let named = world_with(11, RELEASED_SCENARIOS, RELEASED_POLICIES).fold.harmful_rules();
+    let named = world_with(11, RELEASED_RULES, RELEASED_POLICIES).fold.harmful_rules();
     let names: Vec<_> = named.iter().map(|rule| rule.split(' ').nth(1).unwrap()).collect();
     assert_eq!(names, ["code-guessing-device", "code-guessing-source", "noisy-source"]);
     assert_eq!(todays_world().fold.harmful_rules(), [""; 0]);

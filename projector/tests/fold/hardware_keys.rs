@@ -65,14 +65,14 @@ fn a_node_that_has_not_applied_the_binding_cannot_get_a_grant_for_a_copy() {
         let activation = copy.activation(&world, code);
         assert_eq!(world.tell(activation), REFUSED);
     }
-    assert!(matches!(resume(&mut world, &mut original, Some(key(1))), Outcome::Resumed(_)));
+    std::assert_matches!(resume(&mut world, &mut original, Some(key(1))), Outcome::Resumed(_));
     assert_eq!((world.flags(), bound_key(&world, &original)), (vec![], Some(key(1))));
 }
 
 #[test]
 fn copies_of_the_session_keys_never_get_the_original_restricted_whether_it_is_on_or_off() {
     let is_restricted = |mut world: World, is_bound: bool, is_on: bool| {
-        world.adopt(&projector::scenario::shipped().for_level(14).text(), projector::policy::SHIPPED);
+        world.adopt(&projector::rule::shipped().for_level(14).text(), projector::policy::SHIPPED);
         let mut original = with_proven_key(&mut world, 1);
         if is_bound {
             world.accept(binding(&original, key(1)));
@@ -93,7 +93,7 @@ fn copies_of_the_session_keys_never_get_the_original_restricted_whether_it_is_on
         }
         if is_bound {
             assert!(world.flags().iter().all(|(kind, _)| *kind != FlagKind::Clone), "{:?}", world.flags());
-            assert!(matches!(resume(&mut world, &mut original, Some(key(1))), Outcome::Resumed(_)));
+            std::assert_matches!(resume(&mut world, &mut original, Some(key(1))), Outcome::Resumed(_));
             assert!(copies.iter_mut().all(|copy| copy.beat(&mut world) != COMMITTED));
         }
         was_restricted
@@ -134,10 +134,8 @@ fn a_bulk_binding_and_a_bulk_unbinding_can_be_undone() {
     // The second device has connected without its key, so its chip may be dead.
     resume(&mut world, &mut terminals[1], None);
     let left_alone = world.fold.left_alone_by_undo(change.id);
-    assert!(
-        matches!(&left_alone[..], [one, two] if one.starts_with(&terminals[0].id.to_string()) && two.starts_with(&terminals[1].id.to_string())),
-        "{left_alone:?}"
-    );
+    std::assert_matches!(&left_alone[..], [one, two] if one.starts_with(&terminals[0].id.to_string()) && two.starts_with(&terminals[1].id.to_string()),
+        "{left_alone:?}");
     undo(&mut world, change.id);
     assert_eq!((bound_key(&world, &terminals[0]), bound(&world, &terminals)), (None, 6));
     undo(&mut world, first.id);

@@ -7,7 +7,7 @@ use crate::world::{HOUR, World, source};
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::{BreakerTripped, StepApproved};
-use projector::scenario::shipped;
+use projector::rule::shipped;
 
 fn steps(world: &World) -> Vec<String> {
     let hits = world.fold.step_hits(&world.fold.flags().next().unwrap().id);

@@ -34,7 +34,7 @@ enum HealthIssue {
     Wait(u64),
 }
 
-fn trouble(lying_flash: bool) -> impl Strategy<Value = HealthIssue> {
+fn health_issue(lying_flash: bool) -> impl Strategy<Value = HealthIssue> {
     prop_oneof![
         6 => Just(HealthIssue::Beat),
         2 => Just(HealthIssue::VerdictLost),
@@ -65,8 +65,8 @@ impl Life {
         Life { before: terminal.clone(), terminal, unanswered: None, wire: Vec::new() }
     }
 
-    fn suffer(&mut self, world: &mut World, trouble: &HealthIssue) {
-        match trouble {
+    fn suffer(&mut self, world: &mut World, health_issue: &HealthIssue) {
+        match health_issue {
             HealthIssue::Beat => self.beat(world, true),
             HealthIssue::VerdictLost => self.beat(world, false),
             HealthIssue::HeartbeatLost => self.terminal.sequence += 1,
@@ -173,12 +173,12 @@ proptest! {
 
     #[test]
     fn a_legitimate_terminal_is_never_suspected_despite_network_and_power_failures(
-        troubles in prop::collection::vec(trouble(false), 0..60),
+        health_issues in prop::collection::vec(health_issue(false), 0..60),
     ) {
         let mut world = World::new();
         let mut life = Life::begin(&mut world);
-        for trouble in &troubles {
-            life.suffer(&mut world, trouble);
+        for health_issue in &health_issues {
+            life.suffer(&mut world, health_issue);
             prop_assert_eq!(world.legitimacy(life.terminal.id), Legitimacy::Legitimate);
         }
         prop_assert_eq!(world.flags(), []);
@@ -187,12 +187,12 @@ proptest! {
 
     #[test]
     fn flash_that_ignores_fsync_causes_at_most_temporary_suspicion(
-        troubles in prop::collection::vec(trouble(true), 0..60),
+        health_issues in prop::collection::vec(health_issue(true), 0..60),
     ) {
         let mut world = World::new();
         let mut life = Life::begin(&mut world);
-        for trouble in &troubles {
-            life.suffer(&mut world, trouble);
+        for health_issue in &health_issues {
+            life.suffer(&mut world, health_issue);
         }
         prop_assert_eq!(world.flags(), []);
         world.wait(DAY + HOUR);
@@ -202,18 +202,18 @@ proptest! {
 
     #[test]
     fn a_full_copy_is_detected_once_both_terminals_send_messages(
-        before in prop::collection::vec(trouble(false), 0..20),
-        honest in prop::collection::vec(trouble(false), 0..12),
-        copied in prop::collection::vec(trouble(false), 0..12),
+        before in prop::collection::vec(health_issue(false), 0..20),
+        honest in prop::collection::vec(health_issue(false), 0..12),
+        copied in prop::collection::vec(health_issue(false), 0..12),
     ) {
         let mut world = World::new();
         let mut life = Life::begin(&mut world);
-        before.iter().for_each(|trouble| life.suffer(&mut world, trouble));
+        before.iter().for_each(|health_issue| life.suffer(&mut world, health_issue));
         let entropy = life.terminal.entropy + 1_000_000;
         let copy = Terminal { source: source("garage-9"), entropy, ..life.terminal.clone() };
         let mut copy = Life { before: copy.clone(), terminal: copy, unanswered: life.unanswered, wire: Vec::new() };
-        honest.iter().for_each(|trouble| life.suffer(&mut world, trouble));
-        copied.iter().for_each(|trouble| copy.suffer(&mut world, trouble));
+        honest.iter().for_each(|health_issue| life.suffer(&mut world, health_issue));
+        copied.iter().for_each(|health_issue| copy.suffer(&mut world, health_issue));
         for _ in 0..8 {
             life.beat(&mut world, true);
             copy.beat(&mut world, true);

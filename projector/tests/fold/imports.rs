@@ -7,7 +7,7 @@ use crate::world::{DAY, World};
 use events::ids::LicenseId;
 use events::vocabulary::billing::End;
 use events::vocabulary::*;
-use projector::scenario::{ScenarioSet, shipped};
+use projector::rule::{RuleSet, shipped};
 use projector::view::AuditFilter;
 use projector::{Decline, Outcome, policy};
 use std::ops::Range;
@@ -126,6 +126,6 @@ fn a_rule_can_count_imports_from_level_15() {
     world.accept(adoption());
     import(&mut world, 0..8, 365);
     assert_eq!(flagged(&world), [("staff-imports", 8)]);
-    let for_released_clients = ScenarioSet::read(STAFF_IMPORTS).unwrap().for_level(14).text();
+    let for_released_clients = RuleSet::read(STAFF_IMPORTS).unwrap().for_level(14).text();
     assert!(!for_released_clients.contains("\"imported\""), "{for_released_clients}");
 }

@@ -241,7 +241,7 @@ fn watchers_get_each_change() {
         stolen: false,
     };
     assert!(changes.contains(&gone), "{changes:?}");
-    assert!(matches!(changes.last(), Some(Change::LicenseMoved(done)) if done.license == license));
+    std::assert_matches!(changes.last(), Some(Change::LicenseMoved(done)) if done.license == license);
 }
 
 fn keyed(key: u8, content: u8) -> Event {

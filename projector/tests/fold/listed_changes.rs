@@ -69,7 +69,7 @@ fn the_approver_of_a_refund_sees_a_renewal_since_the_request() {
     let id = latest(&world).id;
     world.accept(renewal(2, Timestamp::ZERO));
     let since = world.fold.large_change_in_detail(id).unwrap().changed_since;
-    assert!(matches!(&since[..], [only] if only.contains(&license(2).to_string())), "{since:?}");
+    std::assert_matches!(&since[..], [only] if only.contains(&license(2).to_string()), "{since:?}");
 }
 
 #[test]

@@ -63,7 +63,7 @@ mod rule_breakers;
 mod rule_facts;
 mod rule_files;
 mod rule_titles;
-mod scenarios;
+mod rules;
 mod service;
 mod service_addresses;
 mod sharing;

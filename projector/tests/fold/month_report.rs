@@ -167,7 +167,7 @@ fn the_owner_of_a_cloned_terminal_counts_as_affected_until_the_code_is_typed_unl
 }
 
 #[test]
-fn an_experimental_scenario_has_its_own_row_and_is_excluded_from_totals() {
+fn an_experimental_rule_has_its_own_row_and_is_excluded_from_totals() {
     let mut world = strict(11, "experimental", RESTRICT);
     let mut terminal = in_eu(&mut world, 1);
     let flag = be_found(&mut world, &mut terminal);

@@ -72,7 +72,7 @@ fn built_in_counters_are_known_by_their_kinds_only_until_rules_are_adopted() {
     let mut world = World::new();
     assert_eq!(world.fold.unknown_rule("code_reuse"), None);
     assert!(world.fold.unknown_rule("code_reus").is_some());
-    world.adopt(&projector::scenario::shipped().text(), projector::policy::SHIPPED);
+    world.adopt(&projector::rule::shipped().text(), projector::policy::SHIPPED);
     assert!(world.fold.unknown_rule("code_reuse").is_some());
     assert_eq!(world.fold.unknown_rule("clone"), None);
 }

@@ -10,7 +10,7 @@ use events::vocabulary::network::NetworkKind;
 use events::vocabulary::retention::ReferenceKey;
 use events::vocabulary::{CustomerErased, LedgerChanged};
 use projector::view::FlagView;
-use projector::{policy, scenario};
+use projector::{policy, rule};
 use serde_json::{Value, json};
 
 /// One field of each observation of the first flag, as the API shows it.
@@ -68,7 +68,7 @@ fn a_flag_shows_the_latest_signals_and_none_that_has_leaked() {
 #[test]
 fn country_changes_show_the_countries_until_the_customer_is_erased() {
     let (mut world, terminal) = subscriber();
-    world.adopt(&scenario::shipped().text(), policy::SHIPPED);
+    world.adopt(&rule::shipped().text(), policy::SHIPPED);
     travel(&mut world, &terminal, Some(NetworkKind::Fixed), &[(1, 1, 0), (2, 100, 0)].repeat(4));
     assert_eq!(observed(&world, "country"), json!(["QY", "QX", "QY", "QX", "QY", "QX", "QY"]));
     let has_trace = |world: &World| world.fold.to_snapshot().windows(3).any(|part| part == b"\x02QX");

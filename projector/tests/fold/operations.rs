@@ -85,10 +85,10 @@ fn automation_skips_a_device_for_an_hour_after_an_operator_reinstates_it() {
     let mut terminal = terminal::alive(&mut world, 1);
     convict(&mut world, &mut terminal);
     world.obey_wants();
-    assert!(matches!(
+    std::assert_matches!(
         world.by_hand(OperationKind::Reinstate, terminal.id, "proof of purchase"),
         Outcome::Ordered { directive: Some(_) }
-    ));
+    );
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Legitimate);
     assert_eq!(world.flags(), [], "the case is closed");
     assert_eq!(world.fold.operations().next().unwrap().settled.unwrap().settlement, Settlement::Expired);
@@ -101,8 +101,8 @@ fn automation_skips_a_device_for_an_hour_after_an_operator_reinstates_it() {
     assert_eq!(world.tell(order.clone()), Outcome::Declined(Decline::CoolingDown));
     world.effects.clear();
     world.wait(HOUR);
-    assert!(matches!(&world.effects[..], [Effect::Want(want)] if order_of(want.clone()) == order));
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(&world.effects[..], [Effect::Want(want)] if order_of(want.clone()) == order);
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted);
 }
 
@@ -122,7 +122,7 @@ fn the_breaker_stops_automation_that_restricts_too_many_and_closes_after_a_quiet
     assert_eq!(world.fold.wanted_operations(), [], "it stops, and asks");
 
     let spared = fleet[14].id;
-    assert!(matches!(world.by_hand(OperationKind::Restrict, spared, "seen"), Outcome::Ordered { .. }));
+    std::assert_matches!(world.by_hand(OperationKind::Restrict, spared, "seen"), Outcome::Ordered { .. });
     world.effects.clear();
     world.wait(HOUR);
     assert_eq!(world.effects[0], Effect::Notice(Notice::BreakerClosed));
@@ -177,7 +177,7 @@ fn automation_stopped_by_an_operator_issues_no_commands_until_it_is_resumed() {
     assert!(breaker.open && breaker.tripped, "no window closes it: {breaker:?}");
     assert!(!world.fold.counts().legitimacy.contains_key(&Legitimacy::Restricted));
     let spared = fleet[4].id;
-    assert!(matches!(world.by_hand(OperationKind::Restrict, spared, "seen"), Outcome::Ordered { .. }));
+    std::assert_matches!(world.by_hand(OperationKind::Restrict, spared, "seen"), Outcome::Ordered { .. });
 
     world.effects.clear();
     assert_eq!(world.tell(BreakerReset { by: "ada".into(), reason: "looked".into() }), Outcome::Accepted);
@@ -194,7 +194,7 @@ fn a_time_limited_command_is_lifted_when_it_expires() {
     let expires = world.now().plus_millis(2 * HOUR);
     let cause = Cause::Operator { name: "ada".into(), reason: "cool off".into() };
     let order = OperationOrdered { kind: OperationKind::Restrict, device: terminal.id, cause, expires };
-    assert!(matches!(world.tell(order.clone()), Outcome::Ordered { .. }));
+    std::assert_matches!(world.tell(order.clone()), Outcome::Ordered { .. });
     world.wait(HOUR);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted);
     world.wait(HOUR);
@@ -209,7 +209,10 @@ fn a_time_limited_command_is_lifted_when_it_expires() {
 fn reinstating_and_revoking_have_no_time_limit() {
     let mut world = World::new();
     let terminal = terminal::alive(&mut world, 1);
-    assert!(matches!(world.by_hand(OperationKind::Restrict, terminal.id, "seen"), Outcome::Ordered { .. }));
+    std::assert_matches!(
+        world.by_hand(OperationKind::Restrict, terminal.id, "seen"),
+        Outcome::Ordered { .. }
+    );
     for kind in [OperationKind::Reinstate, OperationKind::Revoke] {
         let cause = Cause::Operator { name: "ada".into(), reason: "for now".into() };
         let expires = world.now().plus_millis(HOUR);
@@ -226,13 +229,13 @@ fn a_restriction_that_expires_with_an_open_flag_leaves_the_device_suspect_and_is
     let expires = world.now().plus_millis(HOUR);
     let cause = Cause::Operator { name: "ada".into(), reason: "cool off".into() };
     let order = OperationOrdered { kind: OperationKind::Restrict, device: terminal.id, cause, expires };
-    assert!(matches!(world.tell(order), Outcome::Ordered { .. }));
+    std::assert_matches!(world.tell(order), Outcome::Ordered { .. });
     convict(&mut world, &mut terminal);
     assert_eq!(world.fold.wanted_operations(), [], "it is restricted already");
     world.effects.clear();
     world.wait(HOUR);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Suspect);
-    assert!(matches!(&world.effects[..], [Effect::Want(want)] if want.device == terminal.id));
+    std::assert_matches!(&world.effects[..], [Effect::Want(want)] if want.device == terminal.id);
 }
 
 fn settlements(world: &World) -> Vec<(OperationKind, Option<Settlement>)> {
@@ -340,7 +343,7 @@ fn an_expired_directive_does_not_block_later_ones() {
     let expires = world.now().plus_millis(HOUR);
     let cause = Cause::Operator { name: "ada".into(), reason: "tonight only".into() };
     let order = OperationOrdered { kind: OperationKind::Rekey, device: terminal.id, cause, expires };
-    assert!(matches!(world.tell(order), Outcome::Ordered { .. }));
+    std::assert_matches!(world.tell(order), Outcome::Ordered { .. });
     world.by_hand(OperationKind::Restrict, terminal.id, "unpaid");
     world.wait(HOUR);
     assert_eq!(terminal.beat(&mut world), COMMITTED);
@@ -354,7 +357,7 @@ fn the_oldest_of_too_many_directives_expires_and_the_history_shows_it() {
     let terminal = terminal::alive(&mut world, 1);
     for round in 0..20 {
         let outcome = world.by_hand(OperationKind::Rekey, terminal.id, &format!("round {round}"));
-        assert!(matches!(outcome, Outcome::Ordered { .. }));
+        std::assert_matches!(outcome, Outcome::Ordered { .. });
     }
     assert_eq!(world.fold.counts().unsettled[&OperationKind::Rekey], 4);
     let settled: Vec<_> = settlements(&world).into_iter().map(|(_, settlement)| settlement).collect();
@@ -382,12 +385,12 @@ fn an_operator_may_repeat_a_command_once_the_first_is_complete() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
     let rekey = |world: &mut World, id| world.by_hand(OperationKind::Rekey, id, "rotation");
-    assert!(matches!(rekey(&mut world, terminal.id), Outcome::Ordered { .. }));
+    std::assert_matches!(rekey(&mut world, terminal.id), Outcome::Ordered { .. });
     assert_eq!(rekey(&mut world, terminal.id), Outcome::Duplicate, "a person pressed the button twice");
     terminal.beat(&mut world);
     terminal.obey();
     terminal.beat(&mut world);
-    assert!(matches!(rekey(&mut world, terminal.id), Outcome::Ordered { .. }));
+    std::assert_matches!(rekey(&mut world, terminal.id), Outcome::Ordered { .. });
 }
 
 #[test]
@@ -398,7 +401,7 @@ fn commands_that_the_state_does_not_allow_are_declined() {
     assert_eq!(world.by_hand(OperationKind::Reinstate, id, "?"), not_applicable);
     assert_eq!(world.by_hand(OperationKind::SuspendLicense, id, "?"), not_applicable);
     assert_eq!(world.by_hand(OperationKind::Throttle, id, "?"), Outcome::Declined(Decline::Unsupported));
-    assert!(matches!(world.by_hand(OperationKind::Revoke, id, "stolen"), Outcome::Ordered { .. }));
+    std::assert_matches!(world.by_hand(OperationKind::Revoke, id, "stolen"), Outcome::Ordered { .. });
     assert_eq!(world.legitimacy(id), Legitimacy::Revoked);
     assert_eq!(world.by_hand(OperationKind::Restrict, id, "?"), not_applicable);
     let unknown = crate::world::device_id(77);
@@ -412,17 +415,17 @@ fn commands_that_the_state_does_not_allow_are_declined() {
 fn a_suspended_license_gives_no_lease_until_the_device_is_reinstated() {
     let mut world = World::new();
     let mut terminal = terminal::alive(&mut world, 1);
-    assert!(matches!(
+    std::assert_matches!(
         world.by_hand(OperationKind::SuspendLicense, terminal.id, "unpaid"),
         Outcome::Ordered { .. }
-    ));
+    );
     assert_eq!(world.fold.licenses().next().unwrap().state, LicenseState::Suspended);
     let event = terminal.activation(&world, Some(code(1)));
-    assert!(matches!(world.tell(event), Outcome::Activated(grant) if grant.license.is_none()));
+    std::assert_matches!(world.tell(event), Outcome::Activated(grant) if grant.license.is_none());
     world.by_hand(OperationKind::Reinstate, terminal.id, "paid");
     assert_eq!(world.fold.licenses().next().unwrap().state, LicenseState::Active);
     let event = terminal.resumption(&world);
-    assert!(matches!(world.tell(event), Outcome::Resumed(grant) if grant.license.is_some()));
+    std::assert_matches!(world.tell(event), Outcome::Resumed(grant) if grant.license.is_some());
 }
 
 #[test]
@@ -431,11 +434,11 @@ fn rule_20_a_restricted_device_gets_no_new_lease_until_it_is_reinstated() {
     let mut terminal = terminal::alive(&mut world, 1);
     world.by_hand(OperationKind::Restrict, terminal.id, "stolen");
     let event = terminal.resumption(&world);
-    assert!(matches!(world.tell(event), Outcome::Resumed(grant) if grant.license.is_none()));
+    std::assert_matches!(world.tell(event), Outcome::Resumed(grant) if grant.license.is_none());
     assert_eq!(world.fold.licenses().next().unwrap().state, LicenseState::Active, "it stays the owner's");
     world.by_hand(OperationKind::Reinstate, terminal.id, "found");
     let event = terminal.resumption(&world);
-    assert!(matches!(world.tell(event), Outcome::Resumed(grant) if grant.license.is_some()));
+    std::assert_matches!(world.tell(event), Outcome::Resumed(grant) if grant.license.is_some());
 }
 
 #[test]

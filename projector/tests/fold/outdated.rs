@@ -10,11 +10,11 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::Legitimacy;
 use events::vocabulary::{BreakerReset, BreakerTripped, SourceBanned};
 use projector::view::FlagSubject;
-use projector::{Decline, Effect, Outcome, WantBan, policy, scenario};
+use projector::{Decline, Effect, Outcome, WantBan, policy, rule};
 
 fn replayed(level: u16) -> World {
     let mut world = World::of_level(level);
-    world.adopt(&scenario::shipped().for_level_10().text(), policy::SHIPPED);
+    world.adopt(&rule::shipped().for_level_10().text(), policy::SHIPPED);
     world.refuse("garage-9", RejectionReason::Replayed, None, 50);
     world
 }

@@ -25,7 +25,7 @@ fn restricted(world: &mut World) -> Terminal {
     assert_eq!(terminal.beat(world), COMMITTED);
     copy.entropy += 1;
     let _ = copy.beat(world);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     terminal
 }
 
@@ -44,7 +44,7 @@ fn a_manual_indefinite_restriction_lasts_until_an_operator_ends_it() {
     let mut world = World::new();
     let terminal = restricted(&mut world);
     let ordered = world.by_hand(OperationKind::Restrict, terminal.id, "sold on a market");
-    assert!(matches!(ordered, Outcome::Ordered { directive: Some(_) }));
+    std::assert_matches!(ordered, Outcome::Ordered { directive: Some(_) });
     // Neither the original expiry nor renaming the policy ends it.
     adopt(&mut world, "copies", "{ restrict = \"24h\" }");
     world.wait(40 * DAY);
@@ -63,7 +63,7 @@ fn a_restriction_and_its_flag_end_at_the_time_an_operator_set_even_if_the_policy
         let mut world = World::new();
         let terminal = restricted(&mut world);
         let until = world.now().plus_millis(3 * DAY);
-        assert!(matches!(restrict_until(&mut world, &terminal, until), Outcome::Ordered { .. }));
+        std::assert_matches!(restrict_until(&mut world, &terminal, until), Outcome::Ordered { .. });
         if renamed {
             adopt(&mut world, "copies", "{ restrict = \"24h\" }");
         }
@@ -110,10 +110,10 @@ fn a_device_that_was_never_activated_is_provisioned_again_when_it_is_reinstated(
 #[test]
 fn a_manual_challenge_closes_no_flag_on_behalf_of_a_simulated_policy() {
     let mut world = World::new();
-    let scenario = "[scenario.guesser]\nstatus = \"stable\"\nsays = \"{device} guesses codes\"\non = \"code_refused\"\n\
+    let rule = "[scenario.guesser]\nstatus = \"stable\"\nsays = \"{device} guesses codes\"\non = \"code_refused\"\n\
                     group_by = \"device\"\ncapacity = 3\nleak_every = \"1d\"\nraises = \"code_bruteforce\"\n\
                     honest = [\"a misprinted card\"]\n";
-    world.accept(ScenariosAdopted { text: scenario.into(), by: "ada".into(), reason: "a test".into() });
+    world.accept(ScenariosAdopted { text: rule.into(), by: "ada".into(), reason: "a test".into() });
     let policy = "[policy.trial]\nwhen = { flag = \"code_bruteforce\" }\n\
                   ladder = [{ challenge = \"otp\", within = \"30d\" }]\nsimulate = true\n";
     world.accept(PoliciesAdopted { text: policy.into(), by: "ada".into(), reason: "a test".into() });

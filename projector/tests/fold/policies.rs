@@ -50,7 +50,7 @@ fn a_restriction_ends_by_itself_and_the_next_one_lasts_twice_as_long() {
     let mut terminal = terminal::alive(&mut world, 1);
     adopt(&mut world, "{ restrict = \"24h\", again = \"double\", most = \"3d\" }, { revoke = \"ask\" }");
     for (nth, days) in [(0, 1), (1, 2), (2, 3)] {
-        assert!(matches!(convict(&mut world, &mut terminal)[..], [Outcome::Ordered { .. }]), "time {nth}");
+        std::assert_matches!(convict(&mut world, &mut terminal)[..], [Outcome::Ordered { .. }], "time {nth}");
         assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted);
         world.wait(days * DAY - HOUR);
         assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted, "time {nth}");
@@ -98,7 +98,7 @@ fn a_flag_that_stays_open_leads_to_the_next_step() {
     let flag = world.the_flag(FlagKind::Clone, &about(&looked_at)).id;
     world.accept(FlagCleared { flag, by: "ada".into(), reason: "a spare board".into() });
     world.wait(HOUR);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { directive: Some(_) }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { directive: Some(_) }]);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted);
     assert_ne!(world.legitimacy(looked_at.id), Legitimacy::Restricted, "somebody looked");
 }
@@ -123,7 +123,7 @@ fn a_device_is_revoked_only_after_two_approvals_and_stays_restricted_meanwhile()
     assert_eq!(world.tell(allow("kim")), Outcome::Duplicate, "one person counts once, however often");
     assert_eq!(world.fold.wanted_operations(), []);
     assert_eq!(world.tell(allow("sam")), Outcome::Accepted);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Revoked);
     assert_eq!(world.tell(allow("eve")), Outcome::Declined(Decline::NothingAsked));
     world.wait(40 * DAY);
@@ -164,7 +164,7 @@ fn reversing_a_case_reinstates_the_device_and_counts_against_the_rule_that_flagg
 
     assert_eq!(convict(&mut world, &mut terminal), [], "a person's decision is not overruled at once");
     world.wait(HOUR);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     world.accept(decided(1, Decision::Upheld));
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted);
     assert_eq!(judged(&world), [Some(false), Some(true)]);
@@ -220,7 +220,7 @@ fn a_license_that_automation_suspended_comes_back() {
     let slot = world.fold.slot_of(&terminal.id).unwrap();
     let license = world.fold.device(slot).unwrap().license().unwrap();
     let state = |world: &World| world.fold.license(&license).unwrap().state;
-    assert!(matches!(convict(&mut world, &mut terminal)[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(convict(&mut world, &mut terminal)[..], [Outcome::Ordered { .. }]);
     assert_eq!(state(&world), LicenseState::Suspended);
     world.wait(6 * HOUR);
     assert_eq!(state(&world), LicenseState::Active);
@@ -259,7 +259,7 @@ fn adopting_policies_starts_escalation_for_open_flags_and_keeps_old_restrictions
         "this agent answers no challenges"
     );
     adopt(&mut world, "{ restrict = \"24h\" }");
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     world.wait(2 * DAY);
     assert_eq!(world.legitimacy(old.id), Legitimacy::Restricted, "nobody undid it");
     assert_ne!(world.legitimacy(new.id), Legitimacy::Restricted);
@@ -286,7 +286,7 @@ fn activating_a_simulated_policy_restricts_the_devices_that_it_only_counted_befo
     world.accept(adopted(text("simulate = true\n")));
     assert_eq!(convict(&mut world, &mut terminal), []);
     world.accept(adopted(text("")));
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted);
     assert!(world.fold.policies().unwrap().simulated.is_empty(), "that was another policy");
 }
@@ -317,7 +317,7 @@ fn a_flag_on_an_allow_listed_subject_is_acted_on_when_the_entry_expires() {
     world.wait(2 * HOUR);
     assert_eq!(world.obey_wants(), []);
     world.wait(HOUR);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
 }
 
 #[test]
@@ -331,7 +331,7 @@ fn a_step_that_an_operator_allows_soon_after_another_decision_runs_at_once() {
     let case = world.fold.cases_of(&about(&terminal)).pop().unwrap().case.at();
     let (approver, by) = ("kim".to_owned(), "kim".to_owned());
     world.accept(StepApproved { case, approver, by, reason: "seen in two towns".into() });
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted);
 }
 
@@ -351,7 +351,7 @@ fn operators_can_list_release_and_drop_steps_held_by_the_circuit_breaker() {
 
     let (by, reason) = (|| "ada".to_owned(), || "sold on a market".to_owned());
     world.accept(HeldStepAllowed { flag: first.flag, policy: None, by: by(), reason: reason() });
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     assert_eq!(world.legitimacy(fleet[10].id), Legitimacy::Restricted);
     world.accept(HeldStepDropped { flag: held[1].1.flag, by: by(), reason: reason() });
     assert_eq!((world.fold.held_count(), world.fold.wanted_operations()), (1, vec![]), "one waits on");
@@ -382,7 +382,7 @@ fn releasing_the_step_of_one_policy_leaves_the_step_of_another_held() {
     assert_eq!(world.tell(release("tamper")), Outcome::Declined(Decline::NothingHeld));
     assert_eq!((world.fold.held_count(), world.obey_wants()), (1, vec![]));
     world.accept(release("clone"));
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     assert_eq!(world.legitimacy(terminal.id), Legitimacy::Restricted);
 }
 

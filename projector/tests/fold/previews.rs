@@ -7,7 +7,7 @@ use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{BreakerTripped, PoliciesAdopted, ScenariosAdopted};
 use projector::policy::{self, Policy};
-use projector::scenario::ScenarioSet;
+use projector::rule::RuleSet;
 use projector::view::FlagSubject;
 use projector::{AdoptionPreview, StepStart};
 
@@ -90,7 +90,7 @@ fn a_preview_of_unchanged_policies_ignores_steps_that_are_already_held() {
 }
 
 #[test]
-fn promoting_a_scenario_leads_to_reactions_to_flags_it_raised_while_experimental() {
+fn promoting_a_rule_leads_to_reactions_to_flags_it_raised_while_experimental() {
     let mut world = World::new();
     adopt(&mut world, policies("code_bruteforce", DAY_OF_RESTRICTION));
     let arm = |text: &str| ScenariosAdopted { text: text.into(), by: "ada".into(), reason: "a test".into() };
@@ -99,7 +99,7 @@ fn promoting_a_scenario_leads_to_reactions_to_flags_it_raised_while_experimental
     world.refuse("garage-9", RejectionReason::CodeRefused, Some(guesser), 3);
     assert_eq!(world.obey_wants(), [], "it is on trial");
     let stable = GUESSES.replace("on =", "status = \"stable\"\non =");
-    let preview = |text: &str| world.fold.trial_copy().with_scenarios(&ScenarioSet::read(text).unwrap());
+    let preview = |text: &str| world.fold.trial_copy().with_rules(&RuleSet::read(text).unwrap());
     assert_eq!(preview(GUESSES).steps, []);
     assert_eq!(only_step(&preview(&stable)), (OperationKind::Restrict, StepStart::Taken, 1, 1));
 

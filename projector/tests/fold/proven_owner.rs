@@ -24,7 +24,7 @@ fn a_throttle_slows_the_copy_and_not_the_owner() {
     let steps = "{ throttle = \"2h\", interval = \"15m\" }, { restrict = \"24h\" }";
     let (mut world, mut honest) = asking_before(steps, ANSWERS_CHALLENGES);
     let mut copy = lose_a_challenge(&mut world, &mut honest);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]);
     both_speak(&mut world, &mut honest, &mut copy, 2);
     assert_eq!((minutes(&world, &honest), minutes(&world, &copy)), (1, 15));
     world.wait(2 * HOUR);
@@ -36,7 +36,7 @@ fn a_license_is_not_suspended_for_what_a_copy_does_and_the_next_step_follows() {
     let steps = "{ suspend_license = \"7d\" }, { restrict = \"24h\" }";
     let (mut world, mut honest) = asking_before(steps, ANSWERS_CHALLENGES);
     let copy = lose_a_challenge(&mut world, &mut honest);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]);
     assert_eq!(license(&world, &honest), LicenseState::Active);
     assert_eq!(standing(&world, &honest), Legitimacy::Legitimate);
     assert_eq!(standing(&world, &copy), Legitimacy::Restricted);
@@ -87,14 +87,14 @@ fn a_copy_that_operators_revoke_loses_service_and_the_owner_is_unaffected() {
     let case = world.fold.cases_of(&about(&honest)).pop().unwrap().case.at();
     let (approver, by) = ("kim".to_owned(), "kim".to_owned());
     world.accept(StepApproved { case, approver, by, reason: "seen in two towns".into() });
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]);
     world.wait(400 * DAY);
     assert_eq!((honest.beat(&mut world), copy.beat(&mut world)), (COMMITTED, COMMITTED));
     assert_eq!(standing(&world, &honest), Legitimacy::Legitimate);
     assert_eq!(standing(&world, &copy), Legitimacy::Restricted);
 
     let revoked = world.by_hand(OperationKind::Revoke, honest.id, "both were stolen");
-    assert!(matches!(revoked, Outcome::Ordered { directive: Some(_) }), "a person means the device");
+    std::assert_matches!(revoked, Outcome::Ordered { directive: Some(_) }, "a person means the device");
     assert_eq!(world.legitimacy(honest.id), Legitimacy::Revoked);
 }
 

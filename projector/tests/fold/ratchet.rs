@@ -20,7 +20,7 @@ fn rule_5_the_first_message_under_a_pending_epoch_confirms_it_and_discards_the_o
     let mut terminal = terminal::alive(&mut world, 1);
     for _ in 0..2 {
         let lost_on_its_way_back = terminal.resumption(&world);
-        assert!(matches!(world.tell(lost_on_its_way_back), Outcome::Resumed(_)));
+        std::assert_matches!(world.tell(lost_on_its_way_back), Outcome::Resumed(_));
     }
     assert!(terminal.resume(&mut world));
     assert_eq!(world.epoch(terminal.id), Epoch(1));
@@ -54,7 +54,7 @@ fn rule_5_a_duplicate_resume_gets_the_stored_result() {
     let Outcome::Resumed(grant) = first else { panic!("not resumed") };
     terminal.enter(&grant);
     assert_eq!(terminal.beat(&mut world), COMMITTED);
-    assert!(matches!(world.tell(event), Outcome::Resumed(kept) if kept.server_nonce == grant.server_nonce));
+    std::assert_matches!(world.tell(event), Outcome::Resumed(kept) if kept.server_nonce == grant.server_nonce);
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn rule_5_at_most_four_epochs_are_pending_and_a_fifth_evicts_the_one_with_the_ol
     let mut terminal = terminal::alive(&mut world, 1);
     for _ in 0..6 {
         let event = terminal.resumption(&world);
-        assert!(matches!(world.tell(event), Outcome::Resumed(_)));
+        std::assert_matches!(world.tell(event), Outcome::Resumed(_));
     }
     let pending = world.fold.device(terminal.slot).unwrap().summary().pending;
     assert_eq!(pending, [4, 5, 6, 7].map(Epoch));
@@ -79,7 +79,7 @@ fn rule_5_replayed_resumes_never_evict_the_newest_pending_epoch() {
     for _ in 0..5 {
         let event = terminal.resumption(&world);
         captured.push(event.clone());
-        assert!(matches!(world.tell(event), Outcome::Resumed(_)));
+        std::assert_matches!(world.tell(event), Outcome::Resumed(_));
     }
     let honest = terminal.resumption(&world);
     let Outcome::Resumed(grant) = world.tell(honest.clone()) else { panic!("not resumed") };
@@ -89,11 +89,11 @@ fn rule_5_replayed_resumes_never_evict_the_newest_pending_epoch() {
             let answer = world.tell(SessionResumed { epoch: next, ..event.clone() });
             match at {
                 0 | 1 => assert_eq!(answer, Outcome::Refused(RejectionReason::EpochStale), "evicted"),
-                _ => assert!(matches!(answer, Outcome::Resumed(_)), "kept, and answered as before"),
+                _ => std::assert_matches!(answer, Outcome::Resumed(_), "kept, and answered as before"),
             }
         }
     }
-    assert!(matches!(world.tell(honest), Outcome::Resumed(kept) if kept.epoch == grant.epoch));
+    std::assert_matches!(world.tell(honest), Outcome::Resumed(kept) if kept.epoch == grant.epoch);
     terminal.enter(&grant);
     assert_eq!(terminal.beat(&mut world), COMMITTED);
     assert_eq!(world.epoch(terminal.id), grant.epoch);
@@ -107,7 +107,7 @@ fn rule_5_a_resume_with_an_older_ticket_than_all_pending_epochs_evicts_none() {
     for _ in 0..4 {
         world.wait(10);
         let event = terminal.resumption(&world);
-        assert!(matches!(world.tell(event), Outcome::Resumed(_)));
+        std::assert_matches!(world.tell(event), Outcome::Resumed(_));
     }
     let pending = |world: &World| world.fold.device(terminal.slot).unwrap().summary().pending;
     assert_eq!(pending(&world), [2, 3, 4, 5].map(Epoch));
@@ -124,7 +124,7 @@ fn rule_5_an_activation_without_a_free_epoch_slot_needs_a_fresh_ticket_and_consu
     for _ in 0..4 {
         world.wait(REKEY_REST_MILLIS);
         let event = terminal.activation(&world, Some(code(1)));
-        assert!(matches!(world.tell(event), Outcome::Activated(_)));
+        std::assert_matches!(world.tell(event), Outcome::Activated(_));
     }
     world.wait(366 * DAY);
     assert_eq!(world.tell(held_back.clone()), Outcome::Refused(RejectionReason::TicketRefused));
@@ -134,7 +134,7 @@ fn rule_5_an_activation_without_a_free_epoch_slot_needs_a_fresh_ticket_and_consu
         epoch: world.fold.device(terminal.slot).unwrap().epoch_for_activation(Epoch(0)),
         ..held_back
     };
-    assert!(matches!(world.tell(renewed), Outcome::Activated(_)));
+    std::assert_matches!(world.tell(renewed), Outcome::Activated(_));
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn convicted(world: &mut World) -> Terminal {
     let _ = terminal.beat(world);
     copy.entropy += 1;
     let _ = copy.beat(world);
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     terminal
 }
 
@@ -98,7 +98,7 @@ fn a_flag_matched_only_by_a_simulated_policy_is_handled_by_the_first_active_one(
     assert_eq!(world.obey_wants(), []);
     let acting = "[policy.clone]\nwhen = { flag = \"clone\" }\nladder = [{ restrict = \"24h\" }]\n";
     world.accept(adopted(text(acting)));
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     world.accept(adopted(text(&acting.replace("policy.clone", "policy.copies"))));
     world.wait(DAY);
     assert!(!is_open(&world, &terminal), "its step ended, whatever the simulated one would do");

@@ -23,7 +23,7 @@ fn each_copy_is_restricted_alone_and_the_next_one_for_twice_as_long() {
     let (mut world, mut honest) = asking_before(DOUBLING, ANSWERS_CHALLENGES);
     for days in [1, 2, 4] {
         let copy = lose_a_challenge(&mut world, &mut honest);
-        assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]));
+        std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { directive: None }]);
         assert_eq!(standing(&world, &honest), Legitimacy::Legitimate, "{days} days");
         assert_eq!(standing(&world, &copy), Legitimacy::Restricted, "{days} days");
         let case = world.fold.cases_of(&about(&honest)).pop().unwrap();

@@ -21,7 +21,7 @@ fn counts_on(level: u16, from: &str, to: &str) -> bool {
 }
 
 #[test]
-fn only_changes_that_affect_counting_reset_a_scenario() {
+fn only_changes_that_affect_counting_reset_a_rule() {
     for (from, to) in [
         ("repeats", "sends the same again"),
         ("capacity", "honest = [\"a broken switch\"]\nversion = 2\ncapacity"),

@@ -88,7 +88,7 @@ fn assert_code_restores_service(ladder: usize, actions: &[(u8, usize, u8)]) {
     world.wait(HOUR);
     let [honest, ..] = &mut holders;
     let outcome = begin_root(&mut world, honest, Some(code(1)));
-    assert!(matches!(outcome, Outcome::Activated(_)), "{outcome:?}");
+    std::assert_matches!(outcome, Outcome::Activated(_));
     let standing = standing(&world, honest);
     let is_served = matches!(standing, Legitimacy::Legitimate | Legitimacy::Suspect);
     assert!(is_served || world.legitimacy(honest.id) == Legitimacy::Revoked, "{standing}");

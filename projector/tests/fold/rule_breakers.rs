@@ -10,7 +10,7 @@ use events::vocabulary::policy::Decision;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{BreakerReset, BreakerTripped, LevelRaised, UsageReported};
-use projector::scenario::{Comparison, TrialRules, shipped};
+use projector::rule::{Comparison, TrialRules, shipped};
 use projector::view::FlagGroup;
 use projector::{Change, Outcome, policy};
 
@@ -187,9 +187,9 @@ fn a_decision_includes_the_flags_of_devices_whose_restriction_has_ended() {
 #[test]
 fn four_faulty_rules_reach_the_shared_limit_which_leaves_room_for_clones() {
     let mut world = World::with_codes(14, 100);
-    // A scenario gains nothing from being named like the protocol check.
+    // A rule gains nothing from being named like the protocol check.
     let rules = ["a", "b", "c", "clone"];
-    let scenario = |(at, name)| {
+    let rule = |(at, name)| {
         format!(
             "[scenario.{name}]\nstatus = \"stable\"\non = \"service_rate_limited\"\nwhere = {{ amount = {} }}\n\
                  group_by = \"device\"\ncapacity = 0\nleak_every = \"1d\"\nraises = \"zombie\"\n",
@@ -197,7 +197,7 @@ fn four_faulty_rules_reach_the_shared_limit_which_leaves_room_for_clones() {
         )
     };
     let zombies = "[policy.zombie]\nwhen = { flag = \"zombie\" }\nladder = [{ restrict = \"1d\" }]\n";
-    world.adopt(&(1..5).zip(rules).map(scenario).collect::<String>(), &format!("{CLONES}{zombies}"));
+    world.adopt(&(1..5).zip(rules).map(rule).collect::<String>(), &format!("{CLONES}{zombies}"));
     let fleet = terminals(&mut world, 0..48);
     for (amount, some) in (1..).zip(fleet.chunks(12)) {
         let entry = |terminal: &Terminal| UsageEntry {

@@ -12,7 +12,7 @@ use events::vocabulary::network::{DescribedNetwork, NetworkFacts, NetworkKind};
 use events::vocabulary::retention::ReferenceKey;
 use events::vocabulary::signal::CustomerKey;
 use events::vocabulary::*;
-use projector::scenario::{Note, ScenarioSet, TrialRules, limits};
+use projector::rule::{Note, RuleSet, TrialRules, limits};
 use projector::signal::{Field, SignalKind};
 use projector::view::FlagSubject;
 use projector::{Decline, Outcome, Projector};
@@ -212,9 +212,7 @@ fn released_history_is_back_tested_and_its_missing_facts_are_named() {
     let (mut world, terminal) = subscriber_at(13);
     let rules = rule("refunds", "license_changed", "customer", 1, "where = { change = 'refunded' }")
         + &rule("abroad", "network_changed", "device", 0, "where = { change = 'country' }");
-    assert!(
-        ScenarioSet::read(&rule("elsewhere", "resumed", "device", 0, "except = { country = 'DE' }")).is_ok()
-    );
+    assert!(RuleSet::read(&rule("elsewhere", "resumed", "device", 0, "except = { country = 'DE' }")).is_ok());
     for event in [
         Event::from(signed!(ScenariosAdopted { text: rules.clone() })),
         signed!(SubjectAllowed { subject: "asn 1".into(), until: world.now().plus_millis(DAY) }).into(),
@@ -226,9 +224,8 @@ fn released_history_is_back_tested_and_its_missing_facts_are_named() {
     world.accept(refund("in-1"));
     world.commit(&[LevelRaised { level: 14 }.into(), CustomerKeySet { key: KEY }.into()]);
     world.accept(refund("in-2"));
-    let report =
-        tried(&world, TrialRules { scenarios: ScenarioSet::read(&rules).ok(), ..TrialRules::default() });
-    let [abroad, refunds] = &report.scenarios[..] else { panic!("{report:?}") };
+    let report = tried(&world, TrialRules { rules: RuleSet::read(&rules).ok(), ..TrialRules::default() });
+    let [abroad, refunds] = &report.rules[..] else { panic!("{report:?}") };
     assert_eq!((refunds.raised, refunds.counted.missing.len()), (1, 0));
     assert_eq!((abroad.raised, abroad.counted.candidates, abroad.counted.missing["country"]), (0, 2, 2));
 }

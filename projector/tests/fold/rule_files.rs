@@ -1,9 +1,9 @@
-//! Errors in scenario and test case files: each is reported with its line, the value found, and the allowed values.
+//! Errors in rule and test case files: each is reported with its line, the value found, and the allowed values.
 
 use events::ids::DeviceId;
 use projector::RuleError;
-use projector::scenario::limits::RELEASED_SCENARIOS_MAX;
-use projector::scenario::{ScenarioSet, cases, shipped};
+use projector::rule::limits::RELEASED_RULES_MAX;
+use projector::rule::{RuleSet, cases, shipped};
 
 const GOOD: &str = "[scenario.a]\non = \"replayed\"\ngroup_by = \"source\"\ncapacity = 3\nleak_every = \"1h\"\nraises = \"replay\"\n";
 
@@ -15,10 +15,10 @@ fn is_said(error: &RuleError, line: usize, says: &[&str]) {
 
 #[track_caller]
 fn refused(text: &str, line: usize, says: &[&str]) {
-    is_said(&ScenarioSet::read(text).unwrap_err(), line, says);
+    is_said(&RuleSet::read(text).unwrap_err(), line, says);
 }
 
-/// The valid scenario with one line replaced.
+/// The valid rule with one line replaced.
 fn with(from: &str, to: &str) -> String {
     assert!(GOOD.contains(from), "{from}");
     GOOD.replace(from, to)
@@ -27,9 +27,9 @@ fn with(from: &str, to: &str) -> String {
 #[test]
 fn an_ambiguous_duration_is_rejected_in_a_new_text_and_keeps_its_meaning_in_a_log() {
     const MONTH_AND_A_DAY: u64 = 2_716_416_000;
-    let scenario = with("1h", "1M 1d");
-    refused(&scenario, 5, &["`leak_every`", "1min for minutes, or 1months"]);
-    let adopted = ScenarioSet::read_adopted(&scenario).unwrap();
+    let rule = with("1h", "1M 1d");
+    refused(&rule, 5, &["`leak_every`", "1min for minutes, or 1months"]);
+    let adopted = RuleSet::read_adopted(&rule).unwrap();
     assert_eq!(adopted.get("a").unwrap().leak_every_millis, MONTH_AND_A_DAY);
     let policy = "[policy.p]\nwhen = { flag = \"clone\" }\nladder = [{ restrict = \"1M 1d\" }]";
     is_said(&projector::policy::read(policy).unwrap_err(), 3, &["`restrict`", "is ambiguous"]);
@@ -145,23 +145,23 @@ fn a_duplicate_or_misplaced_entry_is_rejected_with_its_line() {
 }
 
 #[test]
-fn all_invalid_scenarios_are_reported_together_in_line_order() {
+fn all_invalid_rules_are_reported_together_in_line_order() {
     let text =
         with("capacity = 3", "capacity = -3") + &with("scenario.a", "scenario.b").replace("1h", "soon");
-    let error = ScenarioSet::read(&text).unwrap_err();
+    let error = RuleSet::read(&text).unwrap_err();
     assert_eq!(error.lines().map(|(line, _)| line).collect::<Vec<_>>(), [4, 11], "{error}");
     assert!(error.to_string().starts_with("line 4: `capacity`") && error.to_string().contains("; line 11: "));
 }
 
 #[test]
-fn all_errors_of_one_scenario_are_reported_together() {
+fn all_errors_of_one_rule_are_reported_together() {
     let text = "[scenario.a]\non = \"replayed\"\ngroup_by = \"sorce\"\ncapacity = \"3\"\nleak_every = 60\n\
                 raises = \"clone\"\ncolour = \"red\"\nstatus = \"ready\"\n";
-    let error = ScenarioSet::read(text).unwrap_err();
+    let error = RuleSet::read(text).unwrap_err();
     assert_eq!(error.lines().map(|(line, _)| line).collect::<Vec<_>>(), [3, 4, 5, 6, 7, 8], "{error}");
-    let misspelled = ScenarioSet::read(&with("capacity", "capactiy")).unwrap_err();
+    let misspelled = RuleSet::read(&with("capacity", "capactiy")).unwrap_err();
     assert_eq!(misspelled.lines().count(), 1, "it is not told as missing, too: {misspelled}");
-    let empty = ScenarioSet::read("[scenario.a]\n").unwrap_err();
+    let empty = RuleSet::read("[scenario.a]\n").unwrap_err();
     assert_eq!(empty.lines().count(), 4, "all that it needs: {empty}");
     refused(&format!("{GOOD}where = {{ source = \"eu.shop-*\" }}"), 7, &["wildcards are not supported"]);
     let of_reseller = with("\"replayed\"", "\"activated\"") + "where = { reseller = [\"a\", \"corner*\"] }\n";
@@ -177,51 +177,50 @@ fn a_rule_in_the_format_of_another_program_is_rejected_with_the_expected_header(
 }
 
 #[test]
-fn a_scenario_can_name_each_terminal_of_a_stolen_pallet() {
+fn a_rule_can_name_each_terminal_of_a_stolen_pallet() {
     let pallet = |terminals: u32| {
         let id = |number: u32| DeviceId::from_bytes(std::array::from_fn(|at| number.to_be_bytes()[at % 4]));
         let ids: Vec<_> = (0..terminals).map(|number| format!("\"{}\"", id(number))).collect();
         with("\"replayed\"", "\"activated\"").replace("\"source\"", "\"device\"").replace("= 3", "= 0")
             + &format!("where = {{ device = [{}] }}\n", ids.join(", "))
     };
-    assert_eq!(ScenarioSet::read(&pallet(1_000)).unwrap().len(), 1);
+    assert_eq!(RuleSet::read(&pallet(1_000)).unwrap().len(), 1);
     refused(&pallet(1_001), 7, &["`device` has at most 1000 values; got 1001"]);
 }
 
 #[test]
-fn too_many_scenarios_are_refused_at_the_first_one_too_many() {
+fn too_many_rules_are_refused_at_the_first_one_too_many() {
     let of = |count: usize| {
         (0..count).map(|at| with("scenario.a", &format!("scenario.s{at}"))).collect::<String>()
     };
-    assert_eq!(ScenarioSet::read(&of(RELEASED_SCENARIOS_MAX)).unwrap().len(), RELEASED_SCENARIOS_MAX);
-    let line = RELEASED_SCENARIOS_MAX * GOOD.lines().count() + 1;
+    assert_eq!(RuleSet::read(&of(RELEASED_RULES_MAX)).unwrap().len(), RELEASED_RULES_MAX);
+    let line = RELEASED_RULES_MAX * GOOD.lines().count() + 1;
     refused(&of(10_000), line, &["at most 64 rules", "[rule.s64]", "there are 10000"]);
     refused(&of(129).replace("raises", "#"), 128 * GOOD.lines().count() + 1, &["[rule.s128]"]);
     let honest = format!("honest = [{}]\n", vec![format!("\"{}\"", "x".repeat(199)); 4].join(", "));
-    let wordy: String = (0..RELEASED_SCENARIOS_MAX)
-        .map(|at| with("scenario.a", &format!("scenario.s{at}")) + &honest)
-        .collect();
-    let error = ScenarioSet::read(&wordy).unwrap_err();
+    let wordy: String =
+        (0..RELEASED_RULES_MAX).map(|at| with("scenario.a", &format!("scenario.s{at}")) + &honest).collect();
+    let error = RuleSet::read(&wordy).unwrap_err();
     assert!(error.line > 1 && error.what.contains("at most 49152 are allowed"), "{error}");
 }
 
 #[test]
 fn a_name_defined_in_two_files_is_reported_with_the_other_file() {
     let files = [("one.toml", GOOD), ("two.toml", &format!("\n{GOOD}"))];
-    let (file, error) = ScenarioSet::read_all(&files).unwrap_err();
+    let (file, error) = RuleSet::read_all(&files).unwrap_err();
     assert_eq!(file, 1);
     is_said(&error, 2, &["[rule.a] is also in one.toml"]);
 }
 
 #[test]
-fn a_scenario_that_counts_its_own_flags_is_rejected_with_its_line_and_the_cycle() {
+fn a_rule_that_counts_its_own_flags_is_rejected_with_its_line_and_the_cycle() {
     let on_flag = |name: &str, kind: &str, raises: &str| {
         format!(
             "[scenario.{name}]\non = \"flag\"\nwhere = {{ kind = \"{kind}\" }}\ngroup_by = \"lot\"\ncapacity = 1\n\
              leak_every = \"1d\"\nraises = \"{raises}\"\n"
         )
     };
-    assert!(ScenarioSet::read(&on_flag("a", "tamper", "lot_leak")).is_ok());
+    assert!(RuleSet::read(&on_flag("a", "tamper", "lot_leak")).is_ok());
     refused(
         &format!("{GOOD}{}", on_flag("b", "tamper", "tamper")),
         7,
@@ -231,10 +230,7 @@ fn a_scenario_that_counts_its_own_flags_is_rejected_with_its_line_and_the_cycle(
     refused(&both, 1, &["[rule.a] raises itself", "counted by [rule.b], whose `tamper` flags"]);
     let all = on_flag("a", "tamper", "lot_leak").replace("where", "except");
     refused(&all, 1, &["[rule.a] raises itself"]);
-    assert!(
-        ScenarioSet::read(&all.replace("\"tamper\"", "\"lot_leak\"")).is_ok(),
-        "its own kind is left out"
-    );
+    assert!(RuleSet::read(&all.replace("\"tamper\"", "\"lot_leak\"")).is_ok(), "its own kind is left out");
 }
 
 #[test]
@@ -280,7 +276,7 @@ fn invalid_test_cases_are_reported_with_cause_and_location() {
     );
 }
 
-/// A scenario about what terminals do every day.
+/// A rule about what terminals do every day.
 fn everyday(on: &str, group_by: &str, capacity: u32, leak_every: &str, more: &str) -> String {
     format!(
         "[scenario.a]\non = \"{on}\"\ngroup_by = \"{group_by}\"\ncapacity = {capacity}\nleak_every = \"{leak_every}\"\n\
@@ -289,7 +285,7 @@ fn everyday(on: &str, group_by: &str, capacity: u32, leak_every: &str, more: &st
 }
 
 #[test]
-fn a_scenario_that_every_legitimate_terminal_triggers_is_rejected_with_the_field_to_change() {
+fn a_rule_that_every_legitimate_terminal_triggers_is_rejected_with_the_field_to_change() {
     for (text, line, says) in [
         (everyday("resumed", "device", 1, "366d", ""), 5, "switched on twice a day is flagged on day 1."),
         (everyday("resumed", "device", 20, "1d", ""), 5, "flagged on day 2"),
@@ -307,13 +303,13 @@ fn a_scenario_that_every_legitimate_terminal_triggers_is_rejected_with_the_field
         ),
     ] {
         refused(&text, line, &["[rule.a] flags every", says, "`where`"]);
-        let in_force = ScenarioSet::read_adopted(&text).unwrap();
-        assert_eq!(ScenarioSet::read_beside(&text, &in_force), Ok(in_force), "what is in force may stay");
+        let in_force = RuleSet::read_adopted(&text).unwrap();
+        assert_eq!(RuleSet::read_beside(&text, &in_force), Ok(in_force), "what is in force may stay");
     }
 }
 
 #[test]
-fn a_scenario_limited_to_some_terminals_or_to_rare_signals_is_accepted() {
+fn a_rule_limited_to_some_terminals_or_to_rare_signals_is_accepted() {
     for text in [
         everyday("resumed", "device", 20, "1h", ""),
         everyday("resumed", "device", 0, "1d", "where = { firmware = \"<7\" }"),
@@ -324,12 +320,12 @@ fn a_scenario_limited_to_some_terminals_or_to_rare_signals_is_accepted() {
         everyday("heard_again", "device", 0, "1d", "where = { minutes = \">20000\" }"),
         everyday("rekeyed", "device", 2, "10d", ""),
     ] {
-        assert!(ScenarioSet::read(&text).is_ok(), "{:?}", ScenarioSet::read(&text));
+        assert!(RuleSet::read(&text).is_ok(), "{:?}", RuleSet::read(&text));
     }
 }
 
 #[test]
-fn a_scenario_that_can_never_match_is_rejected() {
+fn a_rule_that_can_never_match_is_rejected() {
     let source = "where = { source = [\"eu.a\", \"eu.b\"] }\n";
     refused(
         &format!("{GOOD}{source}except = {{ source = [\"eu.b\", \"eu.a\"] }}"),
@@ -338,31 +334,27 @@ fn a_scenario_that_can_never_match_is_rejected() {
     );
     refused(&format!("{GOOD}{source}except = {{ region = \"eu\" }}"), 7, &["counts nothing"]);
     refused(&format!("{GOOD}where = {{ source = \"eu.a\", region = \"us\" }}"), 7, &["counts nothing"]);
-    assert!(ScenarioSet::read(&format!("{GOOD}{source}except = {{ source = \"eu.a\" }}")).is_ok());
+    assert!(RuleSet::read(&format!("{GOOD}{source}except = {{ source = \"eu.a\" }}")).is_ok());
     let silent = |more: &str| everyday("heard_again", "device", 0, "1d", more);
     refused(&silent("where = { minutes = \"<0\" }"), 7, &["each `minutes`"]);
     refused(&silent("where = { minutes = \">99\" }\nexcept = { minutes = \">50\" }"), 8, &["each `minutes`"]);
     assert!(
-        ScenarioSet::read(&silent("where = { minutes = \">999\" }\nexcept = { minutes = \">5000\" }"))
-            .is_ok()
+        RuleSet::read(&silent("where = { minutes = \">999\" }\nexcept = { minutes = \">5000\" }")).is_ok()
     );
     refused(
         &silent("where = { minutes = [\">60\", \"<120\"] }"),
         7,
         &["matches every value of `minutes`", "except = { minutes = \">119\" }"],
     );
-    assert!(
-        ScenarioSet::read(&silent("where = { minutes = [\">9999\", \"<2\"] }")).is_ok(),
-        "a gap is left out"
-    );
+    assert!(RuleSet::read(&silent("where = { minutes = [\">9999\", \"<2\"] }")).is_ok(), "a gap is left out");
     let disobeyed = |capacity| everyday("disobeyed", "device", capacity, "1d", "distinct = \"operation\"");
     refused(&disobeyed(10), 4, &["only 10 different values of `operation`"]);
-    assert!(ScenarioSet::read(&disobeyed(9)).is_ok());
+    assert!(RuleSet::read(&disobeyed(9)).is_ok());
 }
 
 #[test]
 fn the_hour_24_is_refused_in_a_new_rule_and_still_read_in_an_adopted_one() {
     let text = with("replayed", "code_refused") + "where = { hour = [22, 23, 24, 1] }\n";
-    ScenarioSet::read_adopted(&text).unwrap();
+    RuleSet::read_adopted(&text).unwrap();
     refused(&text, 7, &["the hour after midnight is 0"]);
 }

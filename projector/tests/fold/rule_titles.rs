@@ -5,7 +5,7 @@ use crate::world::World;
 use events::vocabulary::ScenariosAdopted;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::FlagKind;
-use projector::scenario::{ScenarioSet, default_summary, default_title, shipped};
+use projector::rule::{RuleSet, default_summary, default_title, shipped};
 use projector::{Decline, Outcome};
 use std::collections::BTreeSet;
 
@@ -42,13 +42,13 @@ fn each_shipped_rule_and_built_in_detection_has_its_own_plain_title_and_summary(
 #[test]
 fn the_shipped_titles_are_not_logged_and_apply_to_rules_that_were_adopted_earlier() {
     assert!(shipped().iter().all(|rule| rule.title.is_none() && rule.summary.is_none()));
-    let adopted = ScenarioSet::read_adopted(&shipped().for_level(14).text()).unwrap();
+    let adopted = RuleSet::read_adopted(&shipped().for_level(14).text()).unwrap();
     assert_eq!(adopted.get("customer-in-many-homes").unwrap().shown_title(), "Account shared between homes");
 }
 
 #[test]
 fn a_rule_without_a_title_is_shown_by_its_name_and_what_it_counts() {
-    let set = ScenarioSet::read(UNTITLED).unwrap();
+    let set = RuleSet::read(UNTITLED).unwrap();
     let rule = set.get("echo-chamber").unwrap();
     assert_eq!(rule.shown_title(), "Echo chamber");
     assert!(rule.shown_summary().contains("replayed") && rule.shown_summary().contains("source"));
@@ -75,7 +75,7 @@ fn a_title_is_one_short_line_without_placeholders() {
     for title in
         ["''", "' '", "7", "\"a\\nb\"", "\"a\\u202Eb\"", "'{count} echoes'", &format!("'{}'", "x".repeat(61))]
     {
-        let error = ScenarioSet::read(&format!("{UNTITLED}title = {title}\n")).unwrap_err();
+        let error = RuleSet::read(&format!("{UNTITLED}title = {title}\n")).unwrap_err();
         assert!(error.what.contains("`title`"), "{title}: {error}");
     }
 }

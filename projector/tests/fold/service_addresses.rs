@@ -9,7 +9,7 @@ use events::ids::AddressDigest;
 use events::vocabulary::authorizer::AddressSeen;
 use events::vocabulary::shared::Legitimacy;
 use events::vocabulary::{ConnectionSeen, LevelRaised, ServiceAddressesSeen, UsageReported};
-use projector::scenario::shipped;
+use projector::rule::shipped;
 use projector::view::{SessionSeen, SessionSurvey};
 use projector::{Decline, Outcome, Projector, policy};
 

@@ -10,7 +10,7 @@ use events::ids::Generation;
 use events::vocabulary::authorizer::UsageKind;
 use events::vocabulary::shared::FlagKind;
 use events::vocabulary::*;
-use projector::scenario::shipped;
+use projector::rule::shipped;
 use projector::view::ServiceReason;
 use projector::{CaseStatus, Outcome, SNAPSHOT_VERSION, policy};
 

@@ -1,6 +1,6 @@
 //! Machines that impersonate terminals are detected by their address, even if they impersonate only a few.
 
-use crate::scenarios::guarded;
+use crate::rules::guarded;
 use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{World, code};
 use events::ids::AddressDigest;
@@ -59,7 +59,7 @@ fn two_new_terminals_on_other_boards_flag_their_address_and_repaired_ones_do_not
             connects(world, terminal, network);
             let activation = terminal.activation(world, Some(code(unit)));
             let event = DeviceActivated { mismatched: vec![ComponentKind::MacAddress], ..activation };
-            assert!(matches!(world.tell(event), Outcome::Activated(_)));
+            std::assert_matches!(world.tell(event), Outcome::Activated(_));
         };
     for unit in 1..6 {
         let mut repaired = terminal::alive(&mut world, unit);

@@ -36,15 +36,15 @@ pub(crate) fn under(step: &str) -> (World, Terminal) {
     let mut world = World::new();
     let mut terminal = alive(&mut world, 1);
     let (by, reason) = ("ada".to_owned(), "a test".to_owned());
-    let scenario = "[scenario.restarts]\nstatus = \"stable\"\nsays = \"{device} started {count} times\"\non = \"resumed\"\n\
+    let rule = "[scenario.restarts]\nstatus = \"stable\"\nsays = \"{device} started {count} times\"\non = \"resumed\"\n\
                         group_by = \"device\"\ncapacity = 1\nleak_every = \"1h\"\nraises = \"simulator\"\nhonest = [\"a test\"]\n";
     let policy = format!("[policy.simulator]\nwhen = {{ flag = \"simulator\" }}\nladder = [{{ {step} }}]\n");
-    world.accept(ScenariosAdopted { text: scenario.into(), by: by.clone(), reason: reason.clone() });
+    world.accept(ScenariosAdopted { text: rule.into(), by: by.clone(), reason: reason.clone() });
     world.accept(PoliciesAdopted { text: policy, by, reason });
     for _ in 0..2 {
         assert!(terminal.resume(&mut world));
         assert_eq!(terminal.beat(&mut world), COMMITTED);
     }
-    assert!(matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]));
+    std::assert_matches!(world.obey_wants()[..], [Outcome::Ordered { .. }]);
     (world, terminal)
 }

@@ -212,7 +212,7 @@ fn a_rollout_that_goes_on_without_a_canary_names_it() {
 #[test]
 fn copies_neither_abort_a_rollout_nor_keep_it_from_their_owners() {
     let mut world = World::new();
-    world.adopt(&projector::scenario::shipped().text(), projector::policy::SHIPPED);
+    world.adopt(&projector::rule::shipped().text(), projector::policy::SHIPPED);
     let mut owners = fleet(&mut world, 12);
     start(&mut world, 1, 2);
     let fail = |device| UpdateReported {

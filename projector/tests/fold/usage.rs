@@ -13,7 +13,7 @@ use events::vocabulary::{
     AuthorizerKeysRotated, ClusterCreated, DeviceActivated, Event, FlagCleared, LevelRaised,
     ScenariosAdopted, UsageReported,
 };
-use projector::scenario::{ScenarioSet, shipped};
+use projector::rule::{RuleSet, shipped};
 use projector::view::{CustomerAction, ServiceReason};
 use projector::{AppliedEntry, Decline, Outcome, Projector, policy};
 
@@ -182,7 +182,7 @@ fn an_open_flag_of_another_rule_does_not_shield_a_flooding_terminal() {
     let mut world = World::new();
     let other = "[scenario.other]\nstatus = \"stable\"\non = \"activated\"\nwhere = { firmware = 1 }\ngroup_by = \"device\"\ncapacity = 0\n\
                  leak_every = \"1h\"\nraises = \"zombie\"\n";
-    world.adopt(&shipped().with(&ScenarioSet::read_adopted(other).unwrap()).text(), policy::SHIPPED);
+    world.adopt(&shipped().with(&RuleSet::read_adopted(other).unwrap()).text(), policy::SHIPPED);
     let zombie = customer(&mut world, 1);
     assert_eq!(world.flags(), [(FlagKind::Zombie, about(&zombie))]);
     abuse(&mut world, &zombie, UsageKind::RateLimited, 5_400, 20);
@@ -373,10 +373,10 @@ fn the_code_also_supersedes_a_token_whose_lease_a_restore_has_lost() {
 }
 
 #[test]
-fn the_shipped_policies_can_be_adopted_before_the_usage_scenarios() {
-    let mut scenarios = policy::PolicyTargets::scenarios_of(&shipped());
-    scenarios.retain(|name, _| !name.starts_with("service-"));
-    assert_eq!(policy::PolicyTargets { scenarios, lots: None }.check(policy::SHIPPED), Ok(()));
+fn the_shipped_policies_can_be_adopted_before_the_usage_rules() {
+    let mut rules = policy::PolicyTargets::rules_of(&shipped());
+    rules.retain(|name, _| !name.starts_with("service-"));
+    assert_eq!(policy::PolicyTargets { rules, lots: None }.check(policy::SHIPPED), Ok(()));
 }
 
 #[test]

@@ -169,12 +169,12 @@ impl World {
         wants.into_iter().map(|want| self.tell(order_of(want))).collect()
     }
 
-    /// Adopts these scenarios and policies.
+    /// Adopts these rules and policies.
     #[track_caller]
-    pub(crate) fn adopt(&mut self, scenarios: &str, policies: &str) {
+    pub(crate) fn adopt(&mut self, rules: &str, policies: &str) {
         let (by, reason) = ("ada".to_owned(), "a test".to_owned());
         let outcomes = self.commit(&[
-            ScenariosAdopted { text: scenarios.into(), by: by.clone(), reason: reason.clone() }.into(),
+            ScenariosAdopted { text: rules.into(), by: by.clone(), reason: reason.clone() }.into(),
             PoliciesAdopted { text: policies.into(), by, reason }.into(),
         ]);
         assert!(!outcomes.iter().any(|outcome| matches!(outcome, Outcome::Declined(_))), "{outcomes:?}");

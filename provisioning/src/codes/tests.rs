@@ -80,18 +80,18 @@ fn a_code_batch_never_overwrites_another() {
     let path = dir.path().join("codes.csv");
     issued(1).write_csv(&path).unwrap();
     let again = issued(1).write_csv(&path);
-    assert!(matches!(again, Err(CodesError::File(FileError::Exists { .. }))));
+    std::assert_matches!(again, Err(CodesError::File(FileError::Exists { .. })));
 }
 
 #[test]
 fn an_empty_or_oversized_code_batch_is_rejected() {
     for count in [0, CODES_PER_ISSUE_MAX + 1] {
         let refused = IssuedCodes::issue(sold("premium"), count, &mut UnwrapErr(SysRng));
-        assert!(matches!(refused, Err(CodesError::Count(n)) if n == count));
+        std::assert_matches!(refused, Err(CodesError::Count(n)) if n == count);
     }
     assert_eq!(issued(5_000).codes.len(), 5_000, "more than one event carries");
     let named = try_issue(sold("=cmd|' /C calc'"));
-    assert!(matches!(named, Err(CodesError::Plan(_))));
+    std::assert_matches!(named, Err(CodesError::Plan(_)));
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn one_invalid_line_is_reported_and_the_whole_file_is_rejected() {
     let twice = format!("{HEAD}{}{}{}", row(0), row(1), row(0));
     secret_file(&path, &twice);
     let refused = IssuedCodes::read_csv(&path).unwrap_err();
-    assert!(matches!(refused, CodesError::Row { line: 4, why: RowError::Twice, .. }), "{refused}");
+    std::assert_matches!(refused, CodesError::Row { line: 4, why: RowError::Twice, .. }, "{refused}");
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_void_list_is_read_from_a_spreadsheet_export_with_editor_line_numbers() {
     let path = dir.path().join("typo");
     secret_file(&path, &format!("{list}typo;XXXXX-XXXXX-XXXXX-XXXXX-X\r\n"));
     let refused = read_void_list(&path).unwrap_err();
-    assert!(matches!(refused, CodesError::Row { line: 6, .. }), "{refused}");
+    std::assert_matches!(refused, CodesError::Row { line: 6, .. }, "{refused}");
 }
 
 #[test]
@@ -168,5 +168,5 @@ fn a_void_list_without_reasons_is_refused() {
     let path = dir.path().join("void.csv");
     secret_file(&path, &format!("code,reason\n{},\n", issued(1).codes[0]));
     let refused = read_void_list(&path).unwrap_err();
-    assert!(matches!(refused, CodesError::Row { line: 2, why: RowError::NoReason, .. }), "{refused}");
+    std::assert_matches!(refused, CodesError::Row { line: 2, why: RowError::NoReason, .. }, "{refused}");
 }

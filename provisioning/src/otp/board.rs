@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
 /// Long enough for an operator to type the `ssh` password.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+const ANSWER_WITHIN: Duration = Duration::from_mins(1);
 /// The limit on a board's total output while one unit is provisioned.
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 const MESSAGES_MAX: usize = 40;

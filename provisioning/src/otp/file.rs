@@ -95,7 +95,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut otp = FileOtp::new(dir.path().join("otp"), 256);
         assert_eq!(otp.read().unwrap(), vec![0; 256]);
-        assert!(matches!(otp.check_exists(), Err(OtpMemoryError::Missing { .. })));
+        std::assert_matches!(otp.check_exists(), Err(OtpMemoryError::Missing { .. }));
         otp.burn(&[1]).unwrap();
         otp.check_exists().unwrap();
         assert!(FileOtp::new(dir.path().join("missing/otp"), 256).read().is_err());
@@ -119,7 +119,7 @@ mod tests {
         let mut otp = FileOtp::new(dir.path().join("otp"), 32);
         otp.burn(&[1; 32]).unwrap();
         for bytes in [[1; 32], [2; 32]] {
-            assert!(matches!(otp.burn(&bytes), Err(OtpMemoryError::NotBlank { .. })));
+            std::assert_matches!(otp.burn(&bytes), Err(OtpMemoryError::NotBlank { .. }));
         }
         assert_eq!(otp.read().unwrap(), vec![1; 32]);
     }
@@ -128,7 +128,7 @@ mod tests {
     fn data_larger_than_the_slot_is_rejected_before_anything_is_written() {
         let dir = tempfile::tempdir().unwrap();
         let mut otp = FileOtp::new(dir.path().join("otp"), 32);
-        assert!(matches!(otp.burn(&[1; 33]), Err(OtpMemoryError::TooSmall { size: 32, need: 33, .. })));
+        std::assert_matches!(otp.burn(&[1; 33]), Err(OtpMemoryError::TooSmall { size: 32, need: 33, .. }));
         assert_eq!(otp.read().unwrap(), vec![0; 32]);
     }
 }

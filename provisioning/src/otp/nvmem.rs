@@ -260,7 +260,10 @@ mod tests {
             assert_eq!(size(512).unwrap(), 256);
             assert_eq!(size(1024 - 240).unwrap(), 240);
             assert_eq!(size(1024 - 248).unwrap(), 248);
-            assert!(matches!(size(1024 - 236), Err(OtpMemoryError::TooSmall { size: 1024, need: 1028, .. })));
+            std::assert_matches!(
+                size(1024 - 236),
+                Err(OtpMemoryError::TooSmall { size: 1024, need: 1028, .. })
+            );
         }
     }
 
@@ -279,7 +282,7 @@ mod tests {
             assert_eq!(NvmemOtp::open_up_to(host, fake.device(), 0, 240, 256, 0).unwrap().size(), 256);
         }
         let past = NvmemOtp::open(fake.device(), whole / 4 * 4, 240, 0).unwrap_err();
-        assert!(matches!(past, OtpMemoryError::TooSmall { size, .. } if size == whole), "{past}");
+        std::assert_matches!(past, OtpMemoryError::TooSmall { size, .. } if size == whole, "{past}");
     }
 
     #[test]
@@ -287,7 +290,7 @@ mod tests {
         let fake = FakeSysfs::new("OTP", None, 256);
         let mut otp = NvmemOtp::open(fake.device(), 0, 256, 0).unwrap();
         otp.burn(&[9; 240]).unwrap();
-        assert!(matches!(otp.burn(&[9; 240]), Err(OtpMemoryError::NotBlank { .. })));
+        std::assert_matches!(otp.burn(&[9; 240]), Err(OtpMemoryError::NotBlank { .. }));
     }
 
     #[test]
@@ -297,7 +300,7 @@ mod tests {
         memory[255] = 1;
         fs::write(fake.device().join("nvmem"), &memory).unwrap();
         let mut otp = NvmemOtp::open(fake.device(), 0, 256, 0).unwrap();
-        assert!(matches!(otp.burn(&[9; 240]), Err(OtpMemoryError::NotBlank { .. })));
+        std::assert_matches!(otp.burn(&[9; 240]), Err(OtpMemoryError::NotBlank { .. }));
         assert_eq!(fs::read(fake.device().join("nvmem")).unwrap(), memory);
     }
 
@@ -331,7 +334,7 @@ mod tests {
         drop(lock);
         assert_eq!(fake.force_ro(), "1");
         fs::remove_file(fake.device().join("nvmem")).unwrap();
-        assert!(matches!(otp.burn(&[9; 240]), Err(OtpMemoryError::Io { .. })));
+        std::assert_matches!(otp.burn(&[9; 240]), Err(OtpMemoryError::Io { .. }));
         assert_eq!(fake.force_ro(), "1");
     }
 
@@ -339,16 +342,16 @@ mod tests {
     fn rewritable_memory_is_rejected_with_a_specific_error() {
         let fake = FakeSysfs::new("EEPROM", None, 256);
         let refused = NvmemOtp::open(fake.device(), 0, 256, 0).unwrap_err();
-        assert!(matches!(&refused, OtpMemoryError::Rewritable { found, .. } if found == "EEPROM"));
+        std::assert_matches!(&refused, OtpMemoryError::Rewritable { found, .. } if found == "EEPROM");
     }
 
     #[test]
     fn an_out_of_range_or_unaligned_slot_is_rejected() {
         let fake = FakeSysfs::new("OTP", None, 256);
         let open = |offset, size| NvmemOtp::open(fake.device(), offset, size, 0);
-        assert!(matches!(open(16, 256), Err(OtpMemoryError::TooSmall { size: 256, need: 272, .. })));
-        assert!(matches!(open(usize::MAX - 3, 256), Err(OtpMemoryError::TooSmall { .. })));
-        assert!(matches!(open(2, 32), Err(OtpMemoryError::Misaligned { .. })));
+        std::assert_matches!(open(16, 256), Err(OtpMemoryError::TooSmall { size: 256, need: 272, .. }));
+        std::assert_matches!(open(usize::MAX - 3, 256), Err(OtpMemoryError::TooSmall { .. }));
+        std::assert_matches!(open(2, 32), Err(OtpMemoryError::Misaligned { .. }));
     }
 
     #[test]

@@ -314,7 +314,7 @@ mod tests {
 
         // Corruption in the part that the summary covers is detected too.
         paper.bytes.lock().unwrap()[20] ^= 1;
-        assert!(matches!(paper.open(), Err(JournalError::Damaged { line: 1, .. })));
+        std::assert_matches!(paper.open(), Err(JournalError::Damaged { line: 1, .. }));
     }
 
     #[test]
@@ -322,7 +322,7 @@ mod tests {
         let whole = written();
         let second = whole.iter().position(|&b| b == b'\n').unwrap() + 1;
         let refused = MemoryMedium::with(&whole[second..]).open();
-        assert!(matches!(refused, Err(JournalError::Damaged { line: 1, .. })));
+        std::assert_matches!(refused, Err(JournalError::Damaged { line: 1, .. }));
     }
 
     #[test]
@@ -330,7 +330,7 @@ mod tests {
         let paper = MemoryMedium::with(&written());
         let mut journal = paper.open().unwrap();
         for step in [Step::Burning { unit: 1 }, Step::Planned(planned(1)), Step::Burned { unit: 2 }] {
-            assert!(matches!(journal.record(AT, step), Err(JournalError::OutOfOrder(_))));
+            std::assert_matches!(journal.record(AT, step), Err(JournalError::OutOfOrder(_)));
         }
         assert_eq!(paper.bytes(), written());
     }
@@ -350,8 +350,11 @@ mod tests {
         let paper = MemoryMedium { fsyncs_until_failure: Some(1), ..MemoryMedium::default() };
         let mut journal = paper.open().unwrap();
         let opened = &steps()[0];
-        assert!(matches!(journal.record(AT, opened.clone()), Err(JournalError::Io { doing: "fsync", .. })));
-        assert!(matches!(journal.record(AT, opened.clone()), Err(JournalError::Poisoned { .. })));
+        std::assert_matches!(
+            journal.record(AT, opened.clone()),
+            Err(JournalError::Io { doing: "fsync", .. })
+        );
+        std::assert_matches!(journal.record(AT, opened.clone()), Err(JournalError::Poisoned { .. }));
     }
 
     proptest! {

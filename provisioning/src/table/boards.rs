@@ -398,7 +398,7 @@ mod tests {
             .unwrap();
         assert_eq!((list.boards.len(), list.skipped, list.repeated), (3, vec![1], vec![5]));
         let refused = names("JKXWQRS\n7XK2M93\n", &serial_only());
-        assert!(matches!(refused, Err(BoardListError::Doubtful { line: 1, .. })), "{refused:?}");
+        std::assert_matches!(refused, Err(BoardListError::Doubtful { line: 1, .. }));
         let columns = read_boards("Customer,S/N\nKim,4f3c\n", &serial_only(), &[], false).unwrap().columns;
         assert_eq!(columns, [(SocSerial, "s/n".to_owned())]);
     }
@@ -443,7 +443,7 @@ mod tests {
     #[test]
     fn a_column_is_never_guessed() {
         let two = names("S/N,Serial #\n1,4f3c\n", &serial_only());
-        assert!(matches!(two, Err(BoardListError::SeveralColumns(..))), "{two:?}");
+        std::assert_matches!(two, Err(BoardListError::SeveralColumns(..)));
         let counter = BoardListError::Doubtful { line: 2, kind: SocSerial, why: Doubt::RowNumbers };
         assert_eq!(names("S/N,Unit code\n1,4f3c\n2,4f3d\n", &serial_only()), Err(counter));
         assert_eq!(names("\n", &with_mac()), Err(BoardListError::Empty));

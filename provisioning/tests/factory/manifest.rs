@@ -39,7 +39,7 @@ fn an_unwritable_destination_is_detected_before_units_are_marked_as_exported() {
     fs::write(&taken, "somebody's").unwrap();
     for out in [taken, floor.dir.path().join("no such folder").join("manifest-1")] {
         let refused = station.export_into(&out, None, &mut rng(), NOW).unwrap_err();
-        assert!(matches!(refused, ExportError::Unwritable(_)), "{refused}");
+        std::assert_matches!(refused, ExportError::Unwritable(_), "{refused}");
         assert_eq!(station.ledger().unexported(), [1], "{refused}");
     }
     let out = floor.dir.path().join("manifest-1");
@@ -63,7 +63,7 @@ fn a_lost_manifest_is_recreated_by_its_number_even_after_later_exports() {
     let opened = floor.open_manifest(&manifest::load(&out("again")).unwrap());
     assert_eq!(opened.entries.iter().map(|entry| entry.unit).collect::<Vec<_>>(), [1]);
     let unknown = station.export_into(&out("third"), Some(3), &mut rng(), NOW).unwrap_err();
-    assert!(matches!(unknown, ExportError::NoSuchManifest { number: 3, last: 2 }), "{unknown}");
+    std::assert_matches!(unknown, ExportError::NoSuchManifest { number: 3, last: 2 }, "{unknown}");
     assert!(!out("third").exists());
 }
 
@@ -91,7 +91,7 @@ fn a_manifest_that_was_tampered_with_is_refused() {
         assert!(verified.is_err(), "a changed byte {at} passed");
     }
     let forged = Manifest::parse(&bytes).unwrap().verify(&FactoryKey::generate(&mut rng()).public());
-    assert!(matches!(forged, Err(ManifestError::Declaration(_))));
+    std::assert_matches!(forged, Err(ManifestError::Declaration(_)));
 }
 
 #[test]

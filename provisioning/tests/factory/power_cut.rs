@@ -187,7 +187,7 @@ fn another_terminal_is_not_touched_while_one_is_unfinished() {
         let mut station = line.bench.station(&line.power).unwrap();
         let Some((unit, _)) = station.unfinished() else { continue };
         let refused = line.burn(&mut station, 1).unwrap_err();
-        assert!(matches!(refused, BurnError::OtherTerminal { unit: u } if u == unit), "{refused}");
+        std::assert_matches!(refused, BurnError::OtherTerminal { unit: u } if u == unit, "{refused}");
         assert_eq!(line.terminals[1].burns, 0);
         station.give_up(NOW).unwrap();
         assert!(line.burn(&mut station, 1).is_ok());

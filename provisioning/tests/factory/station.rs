@@ -25,7 +25,7 @@ fn provisioning_a_terminal_twice_is_rejected_and_names_its_unit() {
     floor.burn(&mut station, 0).unwrap();
     let slot = floor.otp(0).read().unwrap();
     let again = floor.burn(&mut station, 0).unwrap_err();
-    assert!(matches!(again, BurnError::AlreadyUnit { unit: 1, state: UnitState::Burned }), "{again}");
+    std::assert_matches!(again, BurnError::AlreadyUnit { unit: 1, state: UnitState::Burned }, "{again}");
     assert_eq!(floor.otp(0).read().unwrap(), slot);
     assert_eq!(station.ledger().next_unit(), 2);
 }
@@ -60,7 +60,7 @@ fn data_after_the_record_is_detected_before_provisioning_and_by_verification() {
     let hardware = fingerprint(0);
     let mut terminal = Terminal { fingerprint: &hardware, memory: Memory::Full(&mut fuses) };
     let refused = station.verify_unit(&mut terminal).unwrap_err();
-    assert!(matches!(&refused, VerifyError::Record { why: OtpError::Padding, .. }), "{refused}");
+    std::assert_matches!(&refused, VerifyError::Record { why: OtpError::Padding, .. }, "{refused}");
 }
 
 fn terminal_error(refused: BurnError) -> TerminalError {
@@ -77,7 +77,7 @@ fn two_terminals_with_identical_components_are_not_both_provisioned() {
     floor.burn(&mut station, 0).unwrap();
     let mut other_memory = floor.otp(1);
     let refused = burn(&mut station, 0, &mut other_memory, NOW).unwrap_err();
-    assert!(matches!(refused, BurnError::SameHardware { unit: 1 }), "{refused}");
+    std::assert_matches!(refused, BurnError::SameHardware { unit: 1 }, "{refused}");
     assert_eq!(other_memory.read().unwrap(), vec![0; SLOT_BYTES]);
 }
 
@@ -89,9 +89,9 @@ fn rule_21_a_station_provisions_no_more_than_its_quota() {
         floor.burn(&mut station, terminal).unwrap();
     }
     let refused = floor.burn(&mut station, 2).unwrap_err();
-    assert!(matches!(refused, BurnError::QuotaUsed { quota: 2 }), "{refused}");
+    std::assert_matches!(refused, BurnError::QuotaUsed { quota: 2 }, "{refused}");
     drop(station);
-    assert!(matches!(floor.burn(&mut floor.open().unwrap(), 2), Err(BurnError::QuotaUsed { .. })));
+    std::assert_matches!(floor.burn(&mut floor.open().unwrap(), 2), Err(BurnError::QuotaUsed { .. }));
     assert_eq!(floor.otp(2).read().unwrap(), vec![0; SLOT_BYTES]);
 }
 
@@ -104,7 +104,7 @@ fn a_renewed_certificate_raises_the_quota_of_the_same_station() {
     setup::renew(&floor.folder(), renewed.certificate().clone()).unwrap();
     let mut station = floor.open().unwrap();
     assert_eq!(floor.burn(&mut station, 1).unwrap().unit, 2);
-    assert!(matches!(floor.burn(&mut station, 2), Err(BurnError::QuotaUsed { quota: 2 })));
+    std::assert_matches!(floor.burn(&mut station, 2), Err(BurnError::QuotaUsed { quota: 2 }));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn rule_21_a_station_provisions_nothing_after_its_end_date() {
     let mut station = floor.open().unwrap();
     burn(&mut station, 0, &mut floor.otp(0), UNTIL).unwrap();
     let late = burn(&mut station, 1, &mut floor.otp(1), UNTIL.plus_millis(1)).unwrap_err();
-    assert!(matches!(late, BurnError::TermOver { .. }), "{late}");
+    std::assert_matches!(late, BurnError::TermOver { .. }, "{late}");
     assert_eq!(floor.otp(1).read().unwrap(), vec![0; SLOT_BYTES]);
 }
 
@@ -173,7 +173,7 @@ fn a_unit_of_the_seed_profile_is_recovered_with_the_same_identity_but_not_by_ano
     floor.lot.certify(&floor.factory, public, 10, UNTIL, NOW).unwrap();
     setup::equip(&other, floor.lot.firmware(), &floor.keyring.public()).unwrap();
     let refused = terminal_error(provision(Station::open(&other, NOW).unwrap()).unwrap_err());
-    assert!(matches!(refused, TerminalError::Memory(OtpMemoryError::NotBlank { .. })), "{refused}");
+    std::assert_matches!(refused, TerminalError::Memory(OtpMemoryError::NotBlank { .. }), "{refused}");
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn a_station_with_another_key_does_not_open() {
     let other = floor.dir.path().join("other");
     setup::create(&other, &mut rng()).unwrap();
     fs::copy(other.join(setup::KEY_FILE), floor.folder().join(setup::KEY_FILE)).unwrap();
-    assert!(matches!(floor.open(), Err(OpenError::NotCertified { .. })));
+    std::assert_matches!(floor.open(), Err(OpenError::NotCertified { .. }));
 }
 
 #[test]
@@ -195,14 +195,14 @@ fn a_certified_station_rejects_the_journal_of_another_station() {
     floor.lot.certify(&floor.factory, public, 10, UNTIL, NOW).unwrap();
     setup::equip(&other, floor.lot.firmware(), &floor.keyring.public()).unwrap();
     fs::copy(floor.folder().join(setup::JOURNAL_FILE), other.join(setup::JOURNAL_FILE)).unwrap();
-    assert!(matches!(Station::open(&other, NOW), Err(OpenError::OtherJournal { .. })));
+    std::assert_matches!(Station::open(&other, NOW), Err(OpenError::OtherJournal { .. }));
 }
 
 #[test]
 fn a_station_is_opened_by_one_process_at_a_time() {
     let floor = Floor::new(10);
     let _first = floor.open().unwrap();
-    assert!(matches!(floor.open(), Err(OpenError::Busy { .. })));
+    std::assert_matches!(floor.open(), Err(OpenError::Busy { .. }));
 }
 
 #[test]
@@ -218,7 +218,7 @@ fn a_station_whose_files_others_can_read_does_not_open() {
         chmod(&path, 0o600);
     }
     chmod(&folder, 0o755);
-    assert!(matches!(floor.open(), Err(OpenError::File(FileError::FolderOpenToOthers { .. }))));
+    std::assert_matches!(floor.open(), Err(OpenError::File(FileError::FolderOpenToOthers { .. })));
     chmod(&folder, 0o700);
     assert!(floor.open().is_ok());
 }
@@ -246,7 +246,7 @@ fn a_record_on_other_hardware_does_not_verify() {
     let refused = station
         .verify_unit(&mut Terminal { fingerprint: &other, memory: Memory::Full(&mut otp) })
         .unwrap_err();
-    assert!(matches!(refused, VerifyError::Record { why: OtpError::RequiredHardware, .. }), "{refused}");
+    std::assert_matches!(refused, VerifyError::Record { why: OtpError::RequiredHardware, .. }, "{refused}");
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn a_terminal_missing_a_component_of_the_lot_is_rejected_with_its_name_and_stays
     let mut terminal = Terminal { fingerprint: &poor, memory: Memory::Full(&mut otp) };
     let refused = station.burn_unit(&mut terminal, DEVELOPMENT, &mut rng(), NOW).unwrap_err();
     let missing = SealError::ComponentMissing(ComponentKind::EmmcCid);
-    assert!(matches!(refused, BurnError::Seal(why) if why == missing));
+    std::assert_matches!(refused, BurnError::Seal(why) if why == missing);
     assert_eq!(otp.read().unwrap(), vec![0; SLOT_BYTES]);
     assert!(station.ledger().units().is_empty());
 }
@@ -321,7 +321,7 @@ fn in_the_seed_profile_fuses_and_stored_record_open_only_together() {
     let mut swapped =
         Terminal { fingerprint: &fingerprint, memory: Memory::Seed { fuses: &mut foreign, record: &record } };
     let refused = station.verify_unit(&mut swapped).unwrap_err();
-    assert!(matches!(refused, VerifyError::Record { why: OtpError::RequiredHardware, .. }), "{refused}");
+    std::assert_matches!(refused, VerifyError::Record { why: OtpError::RequiredHardware, .. }, "{refused}");
 }
 
 #[test]
@@ -344,7 +344,7 @@ fn memory_that_never_accepts_a_write_is_abandoned_after_three_attempts() {
     let mut station = bench.station(&power).unwrap();
     let mut stubborn = Faulty { fuses: Fuses::new(&power, SLOT_BYTES), fault: Fault::Blank(u32::MAX) };
     let refused = burn(&mut station, 0, &mut stubborn, NOW).unwrap_err();
-    assert!(matches!(refused, BurnError::StaysBlank { attempts: 3, .. }), "{refused}");
+    std::assert_matches!(refused, BurnError::StaysBlank { attempts: 3, .. }, "{refused}");
     assert!(refused.to_string().contains("no programming voltage"), "{refused}");
     assert!(station.unfinished().is_none());
 }

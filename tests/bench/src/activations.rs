@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Activations in flight, fewer than the nodes' pools accept.
 const ACTIVATING: usize = 256;
 const RESUMING: usize = 1024;
-const WITHIN: Duration = Duration::from_secs(60);
+const WITHIN: Duration = Duration::from_mins(1);
 /// Terminals of each worker that share a ticket, which expires after a minute.
 const PER_TICKET: usize = 2_500;
 

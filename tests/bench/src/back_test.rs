@@ -37,7 +37,7 @@ struct BuildFigures {
     /// The first run reads the whole log.
     first_seconds: f64,
     /// The duration of later runs, by the kind of rules tested.
-    scenarios_seconds: f64,
+    rules_seconds: f64,
     policies_seconds: f64,
 }
 
@@ -58,7 +58,7 @@ pub fn run(programs: &[&Path], devices: u32, days: u64, say: &dyn Fn(&str)) -> R
     let scale = GOAL_DAYS / days as f64;
     let goals = vec![
         at_most("seconds for the first back-test of a week", 60.0, builds[0].first_seconds * scale),
-        at_most("seconds for later ones", 15.0, builds[0].scenarios_seconds * scale),
+        at_most("seconds for later ones", 15.0, builds[0].rules_seconds * scale),
     ];
     Ok(BackTestFigures { devices, days, log_bytes: made.bytes, builds, goals })
 }
@@ -76,13 +76,13 @@ fn measure(muster: &Path, data: &Path, keyring: &Path) -> Result<BuildFigures> {
         Ok((started.elapsed().as_secs_f64(), said))
     };
     let (first_seconds, first) = what_if(["--rules", "shipped"])?;
-    let (scenarios_seconds, again) = what_if(["--rules", "shipped"])?;
+    let (rules_seconds, again) = what_if(["--rules", "shipped"])?;
     ensure!(first == again, "the cached signals give another result than the log");
     Ok(BuildFigures {
         signals_bytes: super::log_bytes::of(signals.path())?,
         signals: first["signals"].as_u64().unwrap_or(0),
         first_seconds,
-        scenarios_seconds,
+        rules_seconds,
         policies_seconds: what_if(["--policy", "shipped"])?.0,
     })
 }
@@ -101,7 +101,7 @@ impl BackTestFigures {
                 .number("signals", 0, build.signals as f64)
                 .number("GB cached", 2, build.signals_bytes as f64 / 1e9)
                 .number("first run, s", 1, build.first_seconds)
-                .number("other rules, s", 1, build.scenarios_seconds)
+                .number("other rules, s", 1, build.rules_seconds)
                 .number("other policies, s", 1, build.policies_seconds)
         });
         markdown(rows) + &goals::table(&self.goals)

@@ -7,7 +7,7 @@ use super::report::{Measurement, median};
 use super::stage::Stage;
 use super::{Plan, activations, heartbeats};
 use anyhow::{Result, ensure};
-use nodes_api::ScenariosInForce;
+use nodes_api::RulesInForce;
 use serde::Serialize;
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const LOSS_MAX: f64 = 3.0;
 #[derive(Serialize)]
 pub struct DetectionReport {
     pub window: usize,
-    pub scenarios: usize,
+    pub rule_count: usize,
     pub with_rules: Vec<f64>,
     pub without: Vec<f64>,
     /// The loss of median throughput, in percent.
@@ -47,8 +47,8 @@ pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<DetectionReport> {
         activations::activate(&mut stage).await?;
         stages.push(stage);
     }
-    let adopted = async || Ok(Some(in_force(&stages[0]).await?).filter(|scenarios| *scenarios > 0));
-    let scenarios =
+    let adopted = async || Ok(Some(in_force(&stages[0]).await?).filter(|rule_count| *rule_count > 0));
+    let rule_count =
         ops_demo::wait::answer("the shipped scenarios are adopted", ADOPTED_WITHIN, adopted).await?;
     ensure!(in_force(&stages[1]).await? == 0, "the cluster without rules has some");
     let mut measured = [Vec::new(), Vec::new()];
@@ -70,7 +70,7 @@ pub async fn run(plan: &Plan, say: &dyn Fn(&str)) -> Result<DetectionReport> {
     let goal = at_most("percent of the heartbeats a second that all rules cost:", LOSS_MAX, lost);
     Ok(DetectionReport {
         window,
-        scenarios,
+        rule_count,
         with_rules,
         without,
         lost,
@@ -87,8 +87,8 @@ fn cores(measured: &Measurement, name: &str) -> f64 {
 }
 
 async fn in_force(stage: &Stage) -> Result<usize> {
-    let said: ScenariosInForce = stage.cluster.api.get("/v1/scenarios").await?;
-    Ok(said.scenarios.len())
+    let said: RulesInForce = stage.cluster.api.get("/v1/scenarios").await?;
+    Ok(said.rules.len())
 }
 
 impl DetectionReport {
@@ -113,7 +113,7 @@ impl DetectionReport {
         let _ = write!(
             text,
             "lost {:.1} % with {} scenarios; the goal of {LOSS_MAX} % is {met}",
-            self.lost, self.scenarios
+            self.lost, self.rule_count
         );
         text
     }

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tests_lab::generated::ActiveFleet;
 
-const INTERVAL: Duration = Duration::from_secs(60);
+const INTERVAL: Duration = Duration::from_mins(1);
 /// Unmeasured heartbeats of each terminal. NATS picks one of three nodes for each, so after eight of them a node has
 /// seen 96 % of the devices, and its caches are close to their steady state.
 const WARM_UP_ROUNDS: usize = 8;

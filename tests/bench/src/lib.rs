@@ -124,7 +124,7 @@ pub struct Plan {
     pub engine_for: Duration,
     pub resume_passes: usize,
     pub kills: usize,
-    /// The clusters use the shipped scenarios and policies, as new ones do.
+    /// The clusters use the shipped rules and policies, as new ones do.
     pub rules: bool,
     /// A very small run, which tests the benchmark and says nothing about speed.
     pub smoke: bool,

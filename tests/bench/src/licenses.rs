@@ -59,7 +59,7 @@ pub async fn run(plan: &Plan, sizes: &[u32], nodes: u64, say: &dyn Fn(&str)) -> 
         let api = &cluster.nodes.api;
         let basic = json!({ "name": "basic", "entitlements": ["tv"], "reason": "benchmark" });
         let define = async || Ok(api.post::<_, Value>("/v2/plans", &basic).await.ok());
-        wait::answer("the plan is defined", Duration::from_secs(120), define).await?;
+        wait::answer("the plan is defined", Duration::from_mins(2), define).await?;
 
         let file = dir.path().join("subscribers.csv");
         std::fs::write(&file, subscribers(&fleet, rows))?;
@@ -87,7 +87,7 @@ async fn restart(cluster: &mut DevCluster) -> Result<Duration> {
     let started = Instant::now();
     cluster.start(1)?;
     let responds = async || Ok(cluster.statuses().await.into_iter().find(|status| status.node == 1));
-    wait::answer("the node responds", Duration::from_secs(900), responds).await?;
+    wait::answer("the node responds", Duration::from_mins(15), responds).await?;
     Ok(started.elapsed())
 }
 

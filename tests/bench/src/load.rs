@@ -18,7 +18,7 @@ use tokio::time::timeout;
 pub const WORKERS: usize = 2;
 /// Connections that are opened at the same time.
 const OPENING: usize = 32;
-const OPEN_WITHIN: Duration = Duration::from_secs(60);
+const OPEN_WITHIN: Duration = Duration::from_mins(1);
 
 /// The time limit for an answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);

@@ -40,7 +40,7 @@ const NODE: NodeId = 1;
 const NAME: &str = "node-1";
 const REGION: &str = "home";
 const ADDRESS: &str = "nobody:1";
-const START_TIMEOUT: Duration = Duration::from_secs(900);
+const START_TIMEOUT: Duration = Duration::from_mins(15);
 
 /// The size of the history.
 #[derive(Clone, Debug)]

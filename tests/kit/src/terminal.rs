@@ -194,7 +194,7 @@ impl Terminal {
     pub fn beat_as_event(&mut self, log: &mut impl Log) {
         let event = self.next_event(log);
         let outcome = log.append(&[event.into()], &[]).events.remove(0);
-        assert!(matches!(outcome, Outcome::Observed(_)), "not observed: {outcome:?}");
+        std::assert_matches!(outcome, Outcome::Observed(_), "not observed: {outcome:?}");
     }
 
     /// The next heartbeat, for a batch that the caller commits.

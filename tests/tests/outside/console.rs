@@ -93,7 +93,7 @@ async fn cloned(stage: &Stage) -> [DeviceId; 2] {
 }
 
 async fn restricted(stage: &Stage, clone: DeviceId) {
-    let deadline = Instant::now() + Duration::from_secs(120);
+    let deadline = Instant::now() + Duration::from_mins(2);
     loop {
         let found: DeviceDetail = stage.cluster.api.get(&format!("/v1/devices/{clone}")).await.unwrap();
         if found.summary.legitimacy == Legitimacy::Restricted {
@@ -211,7 +211,7 @@ async fn held(stage: &Stage) -> DeviceId {
     let _: Done = api.post("/v1/breaker/trip", &json!({ "by": "ada", "reason": "a test" })).await.unwrap();
     let (home, _) = stage.agents.first().unwrap();
     let _copy = home.copy_to(&stage.dir.join("copy"), &stage.users[GATE]).unwrap().run().unwrap();
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     while api.get::<HeldPage>("/v1/operations/held").await.unwrap().count == 0 {
         assert!(Instant::now() < deadline, "the breaker holds no step");
         tokio::time::sleep(Duration::from_millis(200)).await;

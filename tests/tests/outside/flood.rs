@@ -58,7 +58,7 @@ async fn a_stopped_rule_has_one_form_that_one_click_settles() {
     let _: Done =
         cluster.api.post("/v1/breaker/reset", &json!({ "by": "ada", "reason": "a test" })).await.unwrap();
     let group = async || Ok(cluster.api.get::<FlagGroups>("/v1/flag-groups").await?.groups.pop());
-    ops_demo::wait::answer("the rule trips", Duration::from_secs(60), group).await.unwrap();
+    ops_demo::wait::answer("the rule trips", Duration::from_mins(1), group).await.unwrap();
     let mut browser = Browser::open();
     browser.go(&console_with(cluster.api.clone()).await);
     browser.follow("#attacks a[href='/cases?rule=clone']");

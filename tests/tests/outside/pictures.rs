@@ -18,7 +18,7 @@ use std::time::Duration;
 use tests::team::TeamConsole;
 use tests_lab::generated::cluster::GeneratedCluster;
 
-const PATIENCE: Duration = Duration::from_secs(900);
+const PATIENCE: Duration = Duration::from_mins(15);
 const LARGE_DEVICES: u32 = 100_000;
 const LARGE_CASES: usize = 500;
 

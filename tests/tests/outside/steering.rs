@@ -12,7 +12,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use testkit::http::serve_file;
 
-const PATIENCE: Duration = Duration::from_secs(180);
+const PATIENCE: Duration = Duration::from_mins(3);
 pub(crate) const NO_SPACE: &str = "slot B: no space left";
 
 /// Runs `muster` in `dir`, which has the context of the cluster.
@@ -67,7 +67,7 @@ async fn until_it_runs(folder: &Path, firmware: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: ./ops/test outside"]
-async fn rollouts_challenges_and_scenarios_are_managed_in_the_browser_with_and_without_javascript() {
+async fn rollouts_challenges_and_rules_are_managed_in_the_browser_with_and_without_javascript() {
     let mut staged = tests::staged(3).await;
     let dir = staged.dir.path().to_owned();
     let key = muster(&dir, &["keys", "create", "--update-key", "--dir", "updates"])["public_key"]
@@ -119,7 +119,7 @@ async fn rollouts_challenges_and_scenarios_are_managed_in_the_browser_with_and_w
         until_it_says(&mut browser, &rollout, "3 installed").await;
 
         challenge(&mut browser, &format!("{origin}/device/{first}")).await;
-        adopt_scenarios(&mut browser, &origin, firmware);
+        adopt_rules(&mut browser, &origin, firmware);
     }
 }
 
@@ -158,8 +158,8 @@ async fn challenge(browser: &mut Browser, device: &str) {
     assert_eq!(browser.ask("document.querySelector('[title$=\" proved otp, signature\"]') !== null"), true);
 }
 
-/// Tests another set of scenarios on the log, and adopts it.
-fn adopt_scenarios(browser: &mut Browser, origin: &str, count: u32) {
+/// Tests another set of rules on the log, and adopts it.
+fn adopt_rules(browser: &mut Browser, origin: &str, count: u32) {
     browser.go(&format!("{origin}/scenarios"));
     browser.ask("document.querySelector('details.edit').open = true");
     let tuned = format!("area.value = area.value.replace(/capacity *= \\d+/, 'capacity = {count}7')");

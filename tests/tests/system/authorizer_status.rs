@@ -1,7 +1,7 @@
 //! `muster status` and the console list the authorizers.
 
+use crate::health_issues::observer::Observer;
 use crate::support::muster;
-use crate::troubles::observer::Observer;
 use nodes_api::AuthorizerView;
 use nodes_client::context::Context;
 use ops_demo::cluster::members::DevCluster;
@@ -11,7 +11,7 @@ use ops_demo::wait;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Waits until the list of each of the three nodes meets the condition.
 async fn expect(cluster: &DevCluster, what: &str, condition: impl Fn(&[AuthorizerView]) -> bool) {
@@ -78,8 +78,9 @@ async fn every_node_lists_each_authorizer_once_across_a_mode_change_and_restarts
     cluster.launch().await.unwrap();
     expect(cluster, "the peers restore the row", |list| row_of_first(list)["requests"] == counts).await;
     let silent_for = async |cluster: &DevCluster, nodes: usize| {
-        let reports =
-            |status: &&nodes_api::Status| json!(status.troubles).to_string().contains("AUTHORIZER_SILENT");
+        let reports = |status: &&nodes_api::Status| {
+            json!(status.health_issues).to_string().contains("AUTHORIZER_SILENT")
+        };
         let agrees =
             async || Ok((cluster.statuses().await.iter().filter(reports).count() == nodes).then_some(()));
         wait::answer("the health issue follows the authorizer", PATIENCE, agrees).await.unwrap();

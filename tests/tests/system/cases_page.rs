@@ -1,7 +1,7 @@
 //! The console's pages of cases and flags.
 
 use crate::support::muster;
-use nodes_api::{CasePage, DevicePage, Done, ScenariosInForce};
+use nodes_api::{CasePage, DevicePage, Done, RulesInForce};
 use nodes_client::Api;
 use ops_console::{Console, Guard};
 use platform::entropy::OsEntropy;
@@ -103,14 +103,14 @@ async fn a_rule_is_shown_under_its_title() {
     let cluster = AttackedCluster::start(dir.path(), 200, 90).await.unwrap();
     let own = "[rule.echoes]\ntitle = 'Echoes <b>'\nsummary = 'A shop repeats itself.'\non = 'replayed'\n\
                group_by = 'source'\ncapacity = 3\nleak_every = '1h'\n";
-    let shipped = projector::scenario::shipped();
+    let shipped = projector::rule::shipped();
     let request = json!({ "text": shipped.text() + own, "by": "ada", "reason": "a test" });
     let _: Done = cluster.api.post("/v1/scenarios", &request).await.unwrap();
-    let known: ScenariosInForce = cluster.api.get("/v1/scenarios").await.unwrap();
+    let known: RulesInForce = cluster.api.get("/v1/scenarios").await.unwrap();
     let visitor = Visitor::of(&cluster.api).await;
     let page = visitor.get("/scenarios").await;
     let table = parts(&page, "<tbody>", "</tbody>").next().unwrap();
-    for rule in known.scenarios.iter().chain(&known.proven) {
+    for rule in known.rules.iter().chain(&known.proven) {
         assert!(!rule.title.is_empty() && !rule.summary.is_empty(), "{rule:?}");
         let title = rule.title.replace('<', "&lt;").replace('>', "&gt;");
         assert!(table.contains(&format!(">{title}<")) && table.contains(&rule.summary), "{rule:?}");

@@ -1,7 +1,7 @@
 //! Long-running API clients use renewed certificates and tokens without a restart or a signal.
 
+use crate::health_issues::observer::Observer;
 use crate::support::muster_json;
-use crate::troubles::observer::Observer;
 use nodes_client::Api;
 use nodes_client::context::Context;
 use ops_demo::cluster::{LocalCluster, LocalPlan};
@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::fs;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 async fn expect_connected(authorizer: &AuthorizerProcess, is_connected: bool) {
     let http = reqwest::Client::builder().no_proxy().build().unwrap();

@@ -53,7 +53,7 @@ async fn every_route_refuses_its_largest_malformed_body_and_a_larger_one() {
             text + &login
         })
         .unwrap();
-    let mut node = cluster.start(&tests::muster(), Duration::from_secs(120)).await.unwrap();
+    let mut node = cluster.start(&tests::muster(), Duration::from_mins(2)).await.unwrap();
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
     let used_kib: usize =
         status.split_once("VmData:").unwrap().1.split_whitespace().next().unwrap().parse().unwrap();
@@ -77,7 +77,7 @@ async fn every_route_refuses_its_largest_malformed_body_and_a_larger_one() {
         Ok((get("/v1/status").await.json::<Value>().await?["level_in_force"].as_u64() >= Some(13))
             .then_some(()))
     };
-    ops_demo::wait::answer("the feature level", Duration::from_secs(120), has_billing).await.unwrap();
+    ops_demo::wait::answer("the feature level", Duration::from_mins(2), has_billing).await.unwrap();
     let document: Value = get("/v1/openapi.json").await.json().await.unwrap();
     let mut routes = 0;
     for (path, operations) in document["paths"].as_object().unwrap() {

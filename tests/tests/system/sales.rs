@@ -125,7 +125,7 @@ async fn until_player_hears(socket: &Path, what: &str, holds: impl Fn(&Value) ->
         Ok(serde_json::from_str(&line)?)
     };
     let is_heard = || Ok(state().is_ok_and(|state| holds(&state)));
-    ops_demo::wait::until(what, Duration::from_secs(60), is_heard).await.unwrap();
+    ops_demo::wait::until(what, Duration::from_mins(1), is_heard).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,7 +12,7 @@ use ops_demo::cluster::processes::NodeProcesses;
 use ops_replay::{Moment, Replay, open_logs, read_keyring};
 use projector::policy::{self, Policy};
 use projector::released::Released as _;
-use projector::scenario::{Scenario, ScenarioSet, shipped};
+use projector::rule::{Rule, RuleSet, shipped};
 use projector::{Projector, SNAPSHOT_VERSION};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -85,10 +85,10 @@ fn replay(cluster: &Path, mut visit: impl FnMut(&Projector)) {
 }
 
 /// The rules and policies with which a recorded cluster was founded.
-fn defaults_of(cluster: &Path) -> (u16, ScenarioSet, Vec<Policy>) {
+fn defaults_of(cluster: &Path) -> (u16, RuleSet, Vec<Policy>) {
     let mut defaults = None;
     replay(cluster, |state| {
-        if let (None, Some(rules), Some(policies)) = (&defaults, state.scenarios(), state.policies()) {
+        if let (None, Some(rules), Some(policies)) = (&defaults, state.rules(), state.policies()) {
             defaults = Some((state.level_in_force(), rules.clone(), policies.policies));
         }
     });
@@ -111,10 +111,10 @@ async fn the_cluster_of_each_release_gets_the_current_rules_and_keeps_its_own_po
         };
         let own = policies_in(dir.path());
         // In some recordings, an operator has added the example rules.
-        let mut added = ScenarioSet::default();
+        let mut added = RuleSet::default();
         replay(dir.path(), |state| {
             if state.adoption().is_some_and(|adopted| adopted.by != FOUNDER.0) {
-                added = state.scenarios().unwrap().clone();
+                added = state.rules().unwrap().clone();
             }
         });
 
@@ -127,7 +127,7 @@ async fn the_cluster_of_each_release_gets_the_current_rules_and_keeps_its_own_po
         let shown = crate::support::muster(dir.path(), &["rule", "show", "--context", "context.json"]);
         nodes.stop(1).await.unwrap();
 
-        let rules = ScenarioSet::read_adopted(&projector::with_released_names(&shown.stdout)).unwrap();
+        let rules = RuleSet::read_adopted(&projector::with_released_names(&shown.stdout)).unwrap();
         assert!(
             rules == added.with(&shipped()),
             "{} has other rules: {:?}",
@@ -138,7 +138,7 @@ async fn the_cluster_of_each_release_gets_the_current_rules_and_keeps_its_own_po
     }
 }
 
-fn names(rules: &ScenarioSet) -> Vec<&str> {
+fn names(rules: &RuleSet) -> Vec<&str> {
     rules.iter().map(|rule| rule.name.as_str()).collect()
 }
 
@@ -162,9 +162,9 @@ impl OldCluster {
         drop(self.0.apply(index, &payload).unwrap());
     }
 
-    fn with_rules(mut self, rules: &ScenarioSet, (by, reason): (&str, &str)) -> Self {
+    fn with_rules(mut self, rules: &RuleSet, (by, reason): (&str, &str)) -> Self {
         self.commit(&[ScenariosAdopted { text: rules.text(), by: by.into(), reason: reason.into() }.into()]);
-        assert_eq!(self.0.scenarios(), Some(rules));
+        assert_eq!(self.0.rules(), Some(rules));
         self
     }
 
@@ -187,7 +187,7 @@ impl OldCluster {
     }
 }
 
-fn rules_of_level(level: u16) -> ScenarioSet {
+fn rules_of_level(level: u16) -> RuleSet {
     let all = recorded_clusters().into_iter().map(|recorded| defaults_of(copy_of(&recorded).path()));
     all.filter(|(own, ..)| *own == level).map(|(_, rules, _)| rules).next().unwrap()
 }
@@ -195,15 +195,15 @@ fn rules_of_level(level: u16) -> ScenarioSet {
 #[test]
 fn edited_and_removed_rules_stay_as_the_operator_left_them() {
     let old = rules_of_level(13);
-    let edited = Scenario { capacity: 77, ..old.get("code-guessing-slow").unwrap().clone() };
-    let own = old.without(&["replay".into()]).with(&ScenarioSet::read_adopted(&edited.text()).unwrap());
+    let edited = Rule { capacity: 77, ..old.get("code-guessing-slow").unwrap().clone() };
+    let own = old.without(&["replay".into()]).with(&RuleSet::read_adopted(&edited.text()).unwrap());
     let policy = "[policy.own]\nwhen = { scenario = \"part-exchanged\" }\nladder = [{ notify = true }]\n";
     let state = OldCluster::new(13).with_rules(&own, OPERATOR).with_policies(policy, OPERATOR).upgraded();
 
     let kept = edited.text() + &old.get("part-exchanged").unwrap().text();
-    let expected = shipped().without(&["replay".into()]).with(&ScenarioSet::read_adopted(&kept).unwrap());
-    assert_eq!(names(state.scenarios().unwrap()), names(&expected));
-    assert!(state.scenarios() == Some(&expected));
+    let expected = shipped().without(&["replay".into()]).with(&RuleSet::read_adopted(&kept).unwrap());
+    assert_eq!(names(state.rules().unwrap()), names(&expected));
+    assert!(state.rules() == Some(&expected));
     assert_eq!(state.policies().unwrap().text, policy, "a set without any default gets none");
 }
 
@@ -211,9 +211,9 @@ fn edited_and_removed_rules_stay_as_the_operator_left_them() {
 fn a_rule_that_the_operator_may_have_removed_or_added_stays_so() {
     let example = rules_of_level(13).get("part-exchanged").unwrap().text();
     let own =
-        shipped().without(&["service-over-share".into()]).with(&ScenarioSet::read_adopted(&example).unwrap());
+        shipped().without(&["service-over-share".into()]).with(&RuleSet::read_adopted(&example).unwrap());
     let state = OldCluster::new(15).with_rules(&own, OPERATOR).upgraded();
-    assert_eq!(names(state.scenarios().unwrap()), names(&own));
+    assert_eq!(names(state.rules().unwrap()), names(&own));
 }
 
 #[test]
@@ -222,12 +222,12 @@ fn a_cluster_that_no_operator_has_touched_gets_all_defaults_and_one_without_any_
         OldCluster::new(15).with_rules(&rules_of_level(10), FOUNDER).with_policies(OLD_POLICIES, FOUNDER);
     assert_ne!(old.0.harmful_rules(), [""; 0]);
     let state = old.upgraded();
-    assert!(state.scenarios() == Some(&shipped()));
+    assert!(state.rules() == Some(&shipped()));
     assert_eq!(state.policies().unwrap().text, policy::SHIPPED);
     assert_eq!(state.harmful_rules(), [""; 0]);
 
     let state = OldCluster::new(15).upgraded();
-    assert!(state.scenarios().is_none() && state.policies().is_none());
+    assert!(state.rules().is_none() && state.policies().is_none());
 }
 
 #[test]

@@ -8,7 +8,7 @@ use tests_lab::generated::cluster::{GeneratedCluster, answer};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_keeps_a_replay_snapshot_from_which_replays_and_back_tests_begin() {
-    let (dir, muster, patience) = (tempfile::tempdir().unwrap(), tests::muster(), Duration::from_secs(120));
+    let (dir, muster, patience) = (tempfile::tempdir().unwrap(), tests::muster(), Duration::from_mins(2));
     let flags = "--devices 200 --heartbeats 60000 --segment-bytes 500000 --begin 330m";
     let configure = |text| text + "\n[raft]\nsnapshot_entries = 3\n";
     let cluster = GeneratedCluster::lay_out(&muster, dir.path(), flags, configure).unwrap();

@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// Span names with their parents. Each span is a child of an earlier one.
 const WHOLE_WAY: [(&str, &str); 7] = [
     ("heartbeat", ""),

@@ -9,7 +9,7 @@ use std::io::{self, Write as _};
 use std::time::Duration;
 use tokio::time::timeout;
 
-pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+pub const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 /// Decompresses to at most a megabyte.
 const COMPRESSED_PIECE_BYTES: usize = 1024;
 

@@ -69,7 +69,7 @@ fn a_power_cut_at_any_operation_leaves_the_last_durable_state_or_the_new_one() {
 fn a_failed_save_can_be_repeated_unless_the_state_was_replaced() {
     let (mut file, _) = opened(MemoryFlash::default());
     file.flash.fail_in(1);
-    assert!(matches!(file.save(b"lost"), Err(StateFileError::Io { verb: "fsync", .. })));
+    std::assert_matches!(file.save(b"lost"), Err(StateFileError::Io { verb: "fsync", .. }));
     file.flash = after_power_cut(&file.flash, true, 0);
     file.save(b"again").unwrap();
     assert_eq!(opened(after_power_cut(&file.flash, false, 0)).1.as_deref(), Some(b"again".as_slice()));
@@ -77,7 +77,7 @@ fn a_failed_save_can_be_repeated_unless_the_state_was_replaced() {
     file.save(b"newer").unwrap();
     let (mut blank, _) = StateFile::read(MemoryFlash::default()).unwrap();
     blank.flash = file.flash;
-    assert!(matches!(blank.save(b"blank"), Err(StateFileError::Replaced)));
+    std::assert_matches!(blank.save(b"blank"), Err(StateFileError::Replaced));
 }
 
 #[test]

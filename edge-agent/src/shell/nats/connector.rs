@@ -23,15 +23,15 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// Requests reveal a dead connection, so the client's own pings are rarely needed.
-const KEEPALIVE: Duration = Duration::from_secs(3_600);
+const KEEPALIVE: Duration = Duration::from_hours(1);
 /// Shorter than the idle timeout of any common NAT or load balancer.
 pub(super) const KEEPALIVE_SHORT: Duration = Duration::from_secs(20);
 
 /// Limits the extra logins of a fleet whose server has an expired certificate.
-const FETCH_TIME_EVERY: Duration = Duration::from_secs(120);
+const FETCH_TIME_EVERY: Duration = Duration::from_mins(2);
 
 /// Nodes do not connect to an expired server. But a broken auth callout must not lock out static users for good.
-const PASSWORD_WAITS_FOR_NODE: Duration = Duration::from_secs(3_600);
+const PASSWORD_WAITS_FOR_NODE: Duration = Duration::from_hours(1);
 
 pub struct Connector {
     nats: NatsConfig,

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// A connection that closes sooner than this after the login counts as a failed attempt.
 const LIFETIME_MIN: Duration = Duration::from_secs(5);
 /// A connection that is lost sooner than this may have hit an idle timeout.
-const IDLE_TIMEOUT_MAX: Duration = Duration::from_secs(240);
+const IDLE_TIMEOUT_MAX: Duration = Duration::from_mins(4);
 /// While the terminal's own network comes up, it tries all servers this many times, a second apart.
 const OFFLINE_ROUNDS: usize = 60;
 const OFFLINE_PAUSE_MILLIS: u64 = 1_000;
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
     use crate::net::DialError;
 
-    const DAY: Duration = Duration::from_secs(86_400);
+    const DAY: Duration = Duration::from_hours(24);
 
     fn attempts_within(period: Duration, schedule: &mut Schedule, error: &ConnectError) -> u64 {
         let (mut elapsed, mut attempts) = (Duration::ZERO, 0_u64);
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn only_a_long_run_of_refusals_slows_logins_down_and_a_person_ends_it() {
         let of_new = |period, error| attempts_within(period, &mut Schedule::new(2), &error);
-        let minutes = Duration::from_secs(420);
+        let minutes = Duration::from_mins(7);
         assert_eq!(of_new(minutes, ConnectError::Refused), of_new(minutes, ConnectError::NoNode));
         assert!(of_new(DAY, ConnectError::NoNode) > 5_000);
         for error in [ConnectError::Refused, ConnectError::Tls(String::new())] {
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn a_terminal_without_a_network_retries_every_second_for_a_minute() {
         let offline = DialError::Direct(std::io::ErrorKind::NetworkUnreachable.into()).into();
-        let (mut schedule, minute) = (Schedule::new(3), Duration::from_secs(60));
+        let (mut schedule, minute) = (Schedule::new(3), Duration::from_mins(1));
         assert_eq!(attempts_within(minute, &mut schedule, &offline), 180);
         assert!(attempts_within(minute, &mut schedule, &offline) < 20);
         let mut in_large_fleet = Schedule::new(1);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Leaves room for the armor, even in UTF-16.
 const FILE_BYTES_MAX: usize = 4 * BUNDLE_BYTES_MAX;
-const TIME_LIMIT: Duration = Duration::from_secs(60);
+const TIME_LIMIT: Duration = Duration::from_mins(1);
 
 /// Returns `None` if nothing is published at `url`, which is normal before the first bundle.
 pub async fn download(url: String, proxy: Option<ProxySetting>) -> Result<Option<Vec<u8>>, HttpError> {

@@ -48,7 +48,7 @@ mod tests {
         assert!(hook.wait().unwrap().success(), "its standard input is empty");
 
         let first = lock_installer(folder.path(), Duration::ZERO).await.unwrap();
-        let mut waiting = Box::pin(lock_installer(folder.path(), Duration::from_secs(60)));
+        let mut waiting = Box::pin(lock_installer(folder.path(), Duration::from_mins(1)));
         let waits = tokio::time::timeout(Duration::from_millis(1), &mut waiting).await;
         assert!(waits.is_err());
         drop(first);

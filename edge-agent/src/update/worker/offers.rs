@@ -11,9 +11,9 @@ use protocol::update::{Offer, TerminalPlan, UpdateFailure, UpdateRefusal};
 use std::time::Duration;
 
 /// How long a replaced rollout must wait before it can be accepted again.
-const GO_BACK_AFTER: Duration = Duration::from_secs(300);
+const GO_BACK_AFTER: Duration = Duration::from_mins(5);
 /// A failed rollout is accepted again at most this often.
-const RETRY_AFTER: Duration = Duration::from_secs(600);
+const RETRY_AFTER: Duration = Duration::from_mins(10);
 /// The maximum number of replaced rollouts to remember.
 const REPLACED_ROLLOUTS_MAX: usize = 8;
 

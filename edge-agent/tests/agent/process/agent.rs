@@ -110,7 +110,7 @@ impl Terminal {
 
     /// Waits until the log contains `words`, and returns it.
     pub async fn logged(&self, words: &str) -> String {
-        let deadline = Instant::now() + Duration::from_secs(60);
+        let deadline = Instant::now() + Duration::from_mins(1);
         loop {
             let log = fs::read_to_string(self.path("log")).unwrap();
             if log.contains(words) {

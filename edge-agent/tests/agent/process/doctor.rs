@@ -182,7 +182,7 @@ async fn a_lease_that_has_run_out_is_a_problem() {
     bus.cluster.lock().unwrap().lease_millis = 2_000;
     let terminal = healthy(&bus, 38).await;
     let expires = async { while !ailments(&terminal, &[]).await.0.contains("LICENSE_EXPIRED") {} };
-    tokio::time::timeout(std::time::Duration::from_secs(60), expires).await.unwrap();
+    tokio::time::timeout(std::time::Duration::from_mins(1), expires).await.unwrap();
     assert_eq!(ailments(&terminal, &[]).await.1, 7);
 }
 

@@ -39,7 +39,7 @@ async fn an_app_gets_its_token_with_a_proof_survives_a_restart_offline_and_other
     running.until("code-needed").await;
     let player = "player".parse().unwrap();
     let early = ask(&socket, &player, Nonce([1; 32])).unwrap_err();
-    assert!(matches!(early, ClientError::Refused { refused: LicenseRefusal::NoLicense, .. }), "{early}");
+    std::assert_matches!(early, ClientError::Refused { refused: LicenseRefusal::NoLicense, .. }, "{early}");
     terminal.activate(&bus).await;
     running.until("license-renewed").await;
 
@@ -56,7 +56,7 @@ async fn an_app_gets_its_token_with_a_proof_survives_a_restart_offline_and_other
     assert_eq!(by_config.status.code(), Some(0), "the config names the socket: {by_config:?}");
 
     let other = ask(&socket, &"radio".parse().unwrap(), Nonce([2; 32])).unwrap_err();
-    assert!(matches!(other, ClientError::Refused { refused: LicenseRefusal::NotAllowed, .. }), "{other}");
+    std::assert_matches!(other, ClientError::Refused { refused: LicenseRefusal::NotAllowed, .. }, "{other}");
     running.terminate().await;
 
     // The token is on flash, so it is available without a cluster.

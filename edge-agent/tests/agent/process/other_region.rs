@@ -27,7 +27,7 @@ async fn a_terminal_that_no_node_admits_uses_the_next_server_and_does_not_blame_
     let home = server_with_gate().await;
     terminal.with_nats(&format!("url = [\"{}\", \"{}\"]", home.url, bus.url));
     let mut running = terminal.run_logging(&[]);
-    timeout(Duration::from_secs(60), running.until("acknowledged")).await.expect("it stays with the first");
+    timeout(Duration::from_mins(1), running.until("acknowledged")).await.expect("it stays with the first");
     let log = terminal.logged("cannot reach a node").await;
     assert!(!log.contains("manifest"), "{log}");
     running.terminate().await;
@@ -57,7 +57,7 @@ async fn a_terminal_without_responders_switches_only_to_a_server_that_has_one() 
     let (home, no_better) = (StrictServer::start("").await, StrictServer::start("").await);
     terminal.with_nats(&format!("url = [\"{}\", \"{}\", \"{}\"]", home.url, no_better.url, bus.url));
     let mut running = terminal.run_logging(&[]);
-    timeout(Duration::from_secs(60), running.until("acknowledged")).await.expect("it stays with the first");
+    timeout(Duration::from_mins(1), running.until("acknowledged")).await.expect("it stays with the first");
     let log = terminal.logged("no node is subscribed on this NATS server").await;
     assert!(log.contains(&bus.url) && !log.contains(&no_better.url), "{log}");
     running.terminate().await;
@@ -85,6 +85,6 @@ async fn a_terminal_leaves_servers_that_refuse_its_login_its_connection_or_its_r
     });
     terminal.with_nats(&format!("url = {:?}", [&no_login.url, &late_url, &no_requests.url, &bus.url]));
     let mut running = terminal.run();
-    timeout(Duration::from_secs(60), running.until("acknowledged")).await.expect("it stays with one of them");
+    timeout(Duration::from_mins(1), running.until("acknowledged")).await.expect("it stays with one of them");
     running.terminate().await;
 }

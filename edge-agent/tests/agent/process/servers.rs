@@ -111,7 +111,7 @@ async fn addresses_advertised_by_a_cluster_are_not_dialed() {
     tokio::select! {
         () = serving => {}
         _ = named.accept() => panic!("the agent dialled an address that nobody configured"),
-        () = tokio::time::sleep(Duration::from_secs(60)) => panic!("the agent does not come again"),
+        () = tokio::time::sleep(Duration::from_mins(1)) => panic!("the agent does not come again"),
     }
     running.terminate().await;
 }

@@ -29,9 +29,9 @@ async fn a_terminal_works_during_its_login_delay_and_a_code_ends_the_delay() {
             running.terminate().await;
         }
     };
-    let mut running = timeout(Duration::from_secs(120), waiting).await.expect("it never waits");
+    let mut running = timeout(Duration::from_mins(2), waiting).await.expect("it never waits");
     terminal.activate(&bus).await;
-    timeout(Duration::from_secs(60), running.until("acknowledged")).await.expect("it still waits");
+    timeout(Duration::from_mins(1), running.until("acknowledged")).await.expect("it still waits");
     running.terminate().await;
 }
 
@@ -47,7 +47,7 @@ async fn a_terminal_waits_after_a_lost_connection_but_not_after_its_login_expire
     // Proxies one connection for long enough that it does not count as rejected, and then closes it with `words`.
     let carry = async |least: &mut (dyn Future<Output = ()> + Unpin), words: &str| {
         let (mut agent, _) =
-            timeout(Duration::from_secs(60), relay.accept()).await.expect("it waits").unwrap();
+            timeout(Duration::from_mins(1), relay.accept()).await.expect("it waits").unwrap();
         let mut server = TcpStream::connect(bus.url.trim_start_matches("nats://")).await.unwrap();
         tokio::select! {
             ended = copy_bidirectional(&mut agent, &mut server) => panic!("{ended:?}"),

@@ -65,7 +65,7 @@ async fn hand_in(terminal: &Terminal, offer: impl AsRef<[u8]>) -> Output {
     let file = terminal.path("offer");
     std::fs::write(&file, offer).unwrap();
     let arguments = ["update", "--offer", file.to_str().unwrap()];
-    let output = tokio::time::timeout(Duration::from_secs(60), terminal.command(&arguments)).await;
+    let output = tokio::time::timeout(Duration::from_mins(1), terminal.command(&arguments)).await;
     output.expect("it waits for ever")
 }
 

@@ -216,7 +216,7 @@ async fn unanswered_requests_never_allow_installation_even_after_a_restart() {
     assert_eq!(taken, (UpdateEvent::Taken { rollout, firmware: 8 }, UpdateEvent::Verified { rollout }));
     for _start in 0..2 {
         for _question in 0..40 {
-            assert!(matches!(updater.next().await.unwrap(), UpdateEffect::Ask(_)));
+            std::assert_matches!(updater.next().await.unwrap(), UpdateEffect::Ask(_));
         }
         drop(updater);
         updater = bench.start(7);
@@ -232,7 +232,7 @@ async fn an_artifact_that_is_downloaded_again_needs_the_clusters_consent_again()
     let mut updater = bench.start(7);
     bench.give(&updater, bench.offer());
     let _verified = (next_told(&mut updater).await, next_told(&mut updater).await);
-    assert!(matches!(updater.next().await.unwrap(), UpdateEffect::Ask(_)));
+    std::assert_matches!(updater.next().await.unwrap(), UpdateEffect::Ask(_));
     for file in fs::read_dir(folder(bench.dir.path())).unwrap().map(|entry| entry.unwrap().path()) {
         if fs::read(&file).is_ok_and(|contents| contents == artifact()) {
             fs::write(file, vec![0; artifact().len()]).unwrap();

@@ -171,7 +171,7 @@ async fn an_offer_announced_in_a_verdict_is_requested_at_once() {
         updater.event(&AgentEvent::UpdateOffered { id });
         verdict(&bench, &updater, NOW);
         let wanted = tokio::time::timeout(Duration::from_secs(20), updater.next()).await;
-        assert!(matches!(wanted.expect("nothing is asked").unwrap(), UpdateEffect::Ask(_)), "{index}");
+        std::assert_matches!(wanted.expect("nothing is asked").unwrap(), UpdateEffect::Ask(_), "{index}");
     }
 }
 

@@ -101,7 +101,7 @@ async fn an_offer_announced_again_after_an_acknowledged_failure_is_requested_at_
     updater.answered(Bytes::from_static(REPORT_ACKNOWLEDGEMENT));
     name(&updater);
     let asked = tokio::time::timeout(Duration::from_secs(20), updater.next()).await;
-    assert!(matches!(asked, Ok(Ok(UpdateEffect::Ask(_)))), "{asked:?}");
+    std::assert_matches!(asked, Ok(Ok(UpdateEffect::Ask(_))));
 }
 
 #[tokio::test]
@@ -159,7 +159,7 @@ async fn the_update_hook_is_notified_of_an_offer_only_if_a_pinned_key_signed_it(
     bench.config.install.clear();
     let (mut updater, id) = (bench.start(7), DirectiveId { generation: Generation(1), index: 9, ordinal: 0 });
     assert!(updater.describe(id));
-    assert!(matches!(updater.next().await.unwrap(), UpdateEffect::Ask(_)));
+    std::assert_matches!(updater.next().await.unwrap(), UpdateEffect::Ask(_));
     let forged = Offer { firmware: 9, ..bench.offer() }.sign(&SigningKey::from_bytes(&[2; 48]).unwrap());
     bench.give_bytes(&updater, forged.unwrap().encode());
     bench.give(&updater, Offer { firmware: 7, floor: 7, ..bench.offer() });

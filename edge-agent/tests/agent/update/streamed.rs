@@ -130,7 +130,7 @@ async fn a_server_outage_during_installation_fails_no_rollout_and_verification_s
     let (mut bench, offer, requests) = streaming(CARELESS, vec![whole.clone(), Act::Unavailable]);
     bench.config.install_timeout_ms = toml::Value::Integer(1_500).try_into().unwrap();
     let (updater, event) = install(&bench, &offer).await;
-    assert!(matches!(&event, UpdateEvent::NotNow { words, .. } if words.contains("503")), "{event:?}");
+    std::assert_matches!(&event, UpdateEvent::NotNow { words, .. } if words.contains("503"));
     assert_eq!((updater.failure(), bench.hook_ran()), (None, false));
     drop(updater);
 
@@ -160,7 +160,7 @@ async fn an_update_verified_as_a_file_continues_as_a_stream() {
     let (mut bench, offer, _) =
         streaming(&format!("test -p update/pipe || exit 75; {CARELESS}"), vec![Act::Serve(image())]);
     let delivery = std::mem::take(&mut bench.config.delivery);
-    assert!(matches!(install(&bench, &offer).await.1, UpdateEvent::NotNow { .. }));
+    std::assert_matches!(install(&bench, &offer).await.1, UpdateEvent::NotNow { .. });
     bench.config.delivery = delivery;
     let (mut updater, rollout) = (bench.start(7), offer.rollout);
     assert_eq!(bench.next(&mut updater).await, UpdateEvent::Verified { rollout });

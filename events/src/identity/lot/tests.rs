@@ -94,15 +94,15 @@ fn a_firmware_file_with_an_unknown_field_or_of_another_kind_is_refused() {
     let unknown = LotFirmware::from_json(&json.replace("\"lot\"", "\"lott\"")).unwrap_err().to_string();
     assert!(unknown.contains("unknown field `lott`") && unknown.contains("line"), "{unknown}");
     let other = json.replace("muster lot firmware v1", "muster lot firmware v2");
-    assert!(matches!(LotFirmware::from_json(&other), Err(FirmwareError::Format(_))));
+    std::assert_matches!(LotFirmware::from_json(&other), Err(FirmwareError::Format(_)));
     let foreign = json.replace(&lot().to_string(), &LotId::from_bytes(*b"lot2").to_string());
-    assert!(matches!(LotFirmware::from_json(&foreign), Err(FirmwareError::OtherDeclaration { .. })));
+    std::assert_matches!(LotFirmware::from_json(&foreign), Err(FirmwareError::OtherDeclaration { .. }));
 }
 
 #[test]
 fn a_lot_secret_other_than_the_declared_one_is_refused() {
     let json = firmware().to_json().replace(&HEXLOWER.encode(&[3; 32]), &HEXLOWER.encode(&[5; 32]));
-    assert!(matches!(LotFirmware::from_json(&json), Err(FirmwareError::LotSecret(named)) if named == lot()));
+    std::assert_matches!(LotFirmware::from_json(&json), Err(FirmwareError::LotSecret(named)) if named == lot());
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_firmware_file_of_another_factory_is_refused() {
     let public = |key: crate::identity::key::SigningKey| HEXLOWER.encode(key.public().as_bytes());
     let json = firmware().to_json().replace(&public(factory()), &public(key(9)));
     let refused = LotFirmware::from_json(&json).unwrap_err();
-    assert!(matches!(refused, FirmwareError::Declaration(DeclarationError::Signature)));
+    std::assert_matches!(refused, FirmwareError::Declaration(DeclarationError::Signature));
 }
 
 #[test]
@@ -118,9 +118,9 @@ fn rule_21_a_station_of_another_lot_or_factory_is_refused() {
     let mut firmware = firmware();
     let other_lot =
         StationCertificate::issue(&factory(), key(7).public(), LotId::from_bytes(*b"lot2"), 1, UNTIL);
-    assert!(matches!(firmware.add_station(other_lot), Err(FirmwareError::OtherLot { .. })));
+    std::assert_matches!(firmware.add_station(other_lot), Err(FirmwareError::OtherLot { .. }));
     let other_factory = StationCertificate::issue(&key(9), key(7).public(), lot(), 1, UNTIL);
-    assert!(matches!(firmware.add_station(other_factory), Err(FirmwareError::Certificate { .. })));
+    std::assert_matches!(firmware.add_station(other_factory), Err(FirmwareError::Certificate { .. }));
     assert_eq!(firmware.stations.len(), 1);
 }
 

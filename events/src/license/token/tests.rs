@@ -150,8 +150,8 @@ fn claims_that_are_unknown_missing_or_out_of_range_are_refused() {
 fn a_token_that_would_not_fit_into_a_reply_is_not_issued() {
     let entitlements = vec!["x".repeat(40); 40];
     let refused = issue(&key(1), &Claims { entitlements, ..claims() });
-    assert!(matches!(refused, Err(TokenError::TooLong(_))));
-    assert!(matches!(check(&"x".repeat(LICENSE_TOKEN_BYTES_MAX + 1)), Err(TokenError::TooLong(_))));
+    std::assert_matches!(refused, Err(TokenError::TooLong(_)));
+    std::assert_matches!(check(&"x".repeat(LICENSE_TOKEN_BYTES_MAX + 1)), Err(TokenError::TooLong(_)));
 }
 
 /// A plan whose token has exactly the maximum length, plus `more` characters.
@@ -176,6 +176,6 @@ fn a_plan_name_is_accepted_exactly_if_its_longest_token_can_be_issued() {
     };
     assert!(issue(&key(1), &longest(plan_at_the_bound(0))).is_ok());
     let above = plan_at_the_bound(1);
-    assert!(matches!(plan_fits(&above), Err(TokenError::TooLong(_))));
-    assert!(matches!(issue(&key(1), &longest(above)), Err(TokenError::TooLong(_))));
+    std::assert_matches!(plan_fits(&above), Err(TokenError::TooLong(_)));
+    std::assert_matches!(issue(&key(1), &longest(above)), Err(TokenError::TooLong(_)));
 }

@@ -138,9 +138,7 @@ fn the_device_opens_the_answers_of_the_vectors() {
     };
     let (index, answer) = open("granted");
     assert_eq!(index, 1001);
-    assert!(
-        matches!(answer, Answer::Granted(grant) if grant.epoch == Epoch(1) && grant.license_token.is_some())
-    );
+    std::assert_matches!(answer, Answer::Granted(grant) if grant.epoch == Epoch(1) && grant.license_token.is_some());
     assert_eq!(open("refused"), (1002, Answer::Refused(RejectionReason::CodeRefused)));
 
     let secret = activation::granted(&sealed).secret;

@@ -2,9 +2,9 @@
 
 use super::HealthIssue;
 use super::Seen::ByAllNodes;
-use super::define::{USUAL, troubles, warning};
+use super::define::{USUAL, health_issues, warning};
 
-troubles! {
+health_issues! {
     /// A managed service token is close to its expiry, and no token of the same name and role outlasts it.
     TOKEN_EXPIRES {
         seen: ByAllNodes, alert: warning("MusterTokenExpires", "5m"),

@@ -2,9 +2,9 @@
 
 use super::HealthIssue;
 use super::Seen::ByAllNodes;
-use super::define::{USUAL, troubles, warning};
+use super::define::{USUAL, health_issues, warning};
 
-troubles! {
+health_issues! {
     /// A file in `networks.databases` is missing or damaged.
     NETWORK_DATABASE_UNUSABLE {
         is_confidential: true, alert: warning("MusterNetworkDatabaseUnusable", "30m"),

@@ -26,7 +26,7 @@ pub(super) const fn critical(name: &'static str, after: &'static str) -> Option<
     Some(Alert { name, label: "critical", after })
 }
 
-macro_rules! troubles {
+macro_rules! health_issues {
     ($($(#[$doc:meta])+ $code:ident { $($field:ident: $value:expr,)+ })+) => {
         $(
             $(#[$doc])+
@@ -36,4 +36,4 @@ macro_rules! troubles {
     };
 }
 
-pub(super) use troubles;
+pub(super) use health_issues;

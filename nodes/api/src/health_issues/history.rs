@@ -3,9 +3,9 @@
 use super::HealthIssue;
 use super::Seen::ByAllNodes;
 use super::Severity::Failure;
-use super::define::{USUAL, critical, troubles, warning};
+use super::define::{USUAL, critical, health_issues, warning};
 
-troubles! {
+health_issues! {
     /// The scrub found no copy with the logged digest, here or on a peer.
     HORIZON_DAMAGED {
         severity: Failure, alert: critical("MusterHorizonDamaged", "5m"),

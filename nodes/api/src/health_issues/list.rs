@@ -2,10 +2,10 @@
 
 use super::Seen::FromOutside;
 use super::Severity::{Failure, Outage};
-use super::define::{USUAL, critical, troubles, warning};
+use super::define::{USUAL, critical, health_issues, warning};
 use super::{HealthIssue, NotReadyCode};
 
-troubles! {
+health_issues! {
     /// A node rejects the token or certificate of the CLI context.
     ACCESS_REFUSED {
         severity: Outage, seen: FromOutside,

@@ -52,7 +52,7 @@ pub struct HealthIssue {
 impl HealthIssue {
     #[must_use]
     pub fn because(&'static self, what: impl Into<String>) -> Finding {
-        Finding { trouble: self, what: what.into() }
+        Finding { health_issue: self, what: what.into() }
     }
 
     /// An occurrence of this issue, without details.
@@ -83,13 +83,13 @@ pub static ALL: std::sync::LazyLock<Vec<&HealthIssue>> = std::sync::LazyLock::ne
 /// last.
 #[must_use]
 pub fn position(code: &str) -> usize {
-    ALL.iter().position(|trouble| trouble.code == code).unwrap_or(ALL.len())
+    ALL.iter().position(|health_issue| health_issue.code == code).unwrap_or(ALL.len())
 }
 
 /// An active occurrence of a health issue.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
-    pub trouble: &'static HealthIssue,
+    pub health_issue: &'static HealthIssue,
     pub what: String,
 }
 
@@ -108,7 +108,7 @@ pub struct Finding {
     strum::IntoStaticStr
 )]
 #[serde(rename_all = "snake_case")]
-#[schema(as = TroubleSeverity)]
+#[schema(as = HealthIssueSeverity)]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Severity {
     /// Terminals are still being served.

@@ -2,10 +2,10 @@
 
 use super::Seen::{ByAllNodes, FromOutside};
 use super::Severity::Failure;
-use super::define::{USUAL, critical, troubles, warning};
+use super::define::{USUAL, critical, health_issues, warning};
 use super::{HealthIssue, NotReadyCode};
 
-troubles! {
+health_issues! {
     /// The TLS probe of each server in `nats.urls` (every 5 s) fails for all of them, and a certificate has expired.
     NATS_CERTIFICATE_EXPIRED {
         severity: Failure, unready: Some(NotReadyCode::NoBus), alert: critical("MusterNatsCertificateExpired", "1m"),
@@ -204,7 +204,7 @@ troubles! {
         cause: "the circuit breaker stopped automation",
         next_step: "review `muster case list` and `muster approval list`, then decide the stopped rule with `muster case decide --rule NAME`, or resume all automation with `muster operation reset-breaker --reason …`",
     }
-    /// An adopted scenario or policy is of a kind that is known to harm legitimate customers.
+    /// An adopted rule or policy is of a kind that is known to harm legitimate customers.
     HARMFUL_RULE {
         seen: ByAllNodes, is_confidential: true, alert: warning("MusterHarmfulRule", "30m"),
         cause: "an active rule harms legitimate customers",

@@ -55,7 +55,7 @@ pub(super) fn check(state: &ApiState, authorizer: &str, report: &UsageReport) ->
              `trusted_proxies`{effect}"
         );
         let lasts = Duration::from_millis(LASTS_MILLIS);
-        state.deps.measures.troubles.raise_for(CLIENT_ADDRESSES_HIDDEN.because(what), lasts);
+        state.deps.measures.health_issues.raise_for(CLIENT_ADDRESSES_HIDDEN.because(what), lasts);
     }
     is_withheld
 }

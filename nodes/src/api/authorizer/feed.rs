@@ -91,7 +91,7 @@ pub(in crate::api) async fn follow(
         cursor.filter(|cursor| cursor.generation > fence.generation())
     {
         let what = format!("{}: `{}` has generation {generation}", AUTHORIZER_AHEAD.cause, caller.name);
-        state.deps.measures.troubles.raise_for(AUTHORIZER_AHEAD.because(what), AHEAD_FOR);
+        state.deps.measures.health_issues.raise_for(AUTHORIZER_AHEAD.because(what), AHEAD_FOR);
     }
     let deadline = tokio::time::Instant::now() + WAIT_FOR_CHANGE;
     let mut applied = state.deps.projector.applied();

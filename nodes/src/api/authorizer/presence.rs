@@ -22,7 +22,7 @@ pub(in crate::api) async fn report(
     let logged = state.read(|projector| projector.key_rotation().key_sets.newest);
     if status.key_set > Some(logged.max(state.deps.keyring.current().progress(KeyList::Cluster).newest)) {
         let finding = TERMINALS_PIN_NEWER_KEYS.because("an authorizer knows a newer key set than this node, so the node's keyring is outdated and may be stolen");
-        state.deps.measures.troubles.raise_for(finding, 5 * STATUS_INTERVAL);
+        state.deps.measures.health_issues.raise_for(finding, 5 * STATUS_INTERVAL);
     }
     state.deps.measures.authorizers.record_status(&caller.name, status);
     Ok(StatusCode::NO_CONTENT)

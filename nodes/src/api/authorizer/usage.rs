@@ -61,15 +61,15 @@ pub(in crate::api) async fn report(
         let (entries, addresses) = usage_entries(&projector, &keyring, &report);
         let mut devices = BTreeSet::from_iter(entries.iter().map(|entry| entry.device));
         let sightings = projector.read(|projector| {
-            let is_contested = |device: &DeviceId| {
+            let is_disputed = |device: &DeviceId| {
                 projector
                     .slot_of(device)
                     .and_then(|slot| projector.device(slot))
-                    .is_some_and(|it| it.is_contested())
+                    .is_some_and(|it| it.is_disputed())
             };
-            let contested = Vec::from_iter(addresses.iter().map(|seen| seen.device).filter(is_contested));
-            devices.extend(&contested);
-            contested.len()
+            let disputed = Vec::from_iter(addresses.iter().map(|seen| seen.device).filter(is_disputed));
+            devices.extend(&disputed);
+            disputed.len()
         });
         (facts_of(&devices, &report, &keyring, &databases), entries, addresses, sightings)
     };
@@ -77,8 +77,8 @@ pub(in crate::api) async fn report(
         Some(place) => place.work(select).await?,
         None => select(),
     };
-    let (now, has_rules) = state
-        .read(|projector| (projector.stamp(), projector.scenarios().is_some_and(|set| set.counts_usage())));
+    let (now, has_rules) =
+        state.read(|projector| (projector.stamp(), projector.rules().is_some_and(|set| set.counts_usage())));
     // Sightings come first in the list and in the budget, because an owner's service may depend on them.
     let sightings = state.usage_budgets.take(&caller.name, &instance, sightings, now);
     let reported = entries.len();
@@ -144,7 +144,7 @@ pub(in crate::api) async fn watch_refusals(state: ApiState, request: Request, ne
     let is_retried = [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE].contains(&status);
     if let Some(name) = name.filter(|_| !status.is_success() && !is_retried) {
         let what = format!("a usage report of {name} was refused ({status}), so attacks may go undetected");
-        state.deps.measures.troubles.raise_for(USAGE_REPORTS_REFUSED.because(what), REFUSAL_SHOWN_FOR);
+        state.deps.measures.health_issues.raise_for(USAGE_REPORTS_REFUSED.because(what), REFUSAL_SHOWN_FOR);
     }
     response
 }

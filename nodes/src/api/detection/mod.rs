@@ -3,5 +3,5 @@
 pub(super) mod flags;
 pub(super) mod report;
 pub(super) mod rule_statistics;
-pub(super) mod scenarios;
+pub(super) mod rules;
 pub(in crate::api) mod subjects;

@@ -1,17 +1,17 @@
-//! Flag statistics for each scenario and for each kind of detection that the protocol proves: the number of flags, the
+//! Flag statistics for each rule and for each kind of detection that the protocol proves: the number of flags, the
 //! licensed devices affected, and how often operators confirmed them.
 
 use events::case_notice::reason;
 use events::ids::DeviceId;
 use events::time::{DAY_MILLIS, Timestamp};
 use events::vocabulary::shared::FlagKind;
-use nodes_api::{ScenarioStanding, ScenariosInForce};
+use nodes_api::{RuleStanding, RulesInForce};
 use projector::policy::PROVEN;
-use projector::scenario::{AvailableFacts, Scenario, ScenarioSet, Status, default_summary, default_title};
+use projector::rule::{AvailableFacts, Rule, RuleSet, Status, default_summary, default_title};
 use projector::{Flag, Projector};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Flags are counted over this window, however often the scenario set changed during it.
+/// Flags are counted over this window, however often the rule set changed during it.
 const COUNTED_MILLIS: u64 = 30 * DAY_MILLIS;
 /// The name of the built-in response to a clone, before policies are first adopted. No policy can have this name.
 const BUILT_IN: &str = "built in";
@@ -19,15 +19,15 @@ const BUILT_IN: &str = "built in";
 /// What raised a flag.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Origin<'a> {
-    /// A scenario's name and version.
-    Scenario(&'a str, u32),
+    /// A rule's name and version.
+    Rule(&'a str, u32),
     Protocol(FlagKind),
 }
 
 impl<'a> Origin<'a> {
     fn of(flag: &'a Flag) -> Self {
         match &flag.found {
-            Some(found) => Origin::Scenario(&found.scenario, found.version),
+            Some(found) => Origin::Rule(&found.rule, found.version),
             None => Origin::Protocol(flag.kind),
         }
     }
@@ -66,7 +66,7 @@ struct RuleStatistics<'a> {
     tallies: BTreeMap<Origin<'a>, Tally>,
 }
 
-pub(in crate::api) fn standings(projector: &Projector, available: &AvailableFacts) -> ScenariosInForce {
+pub(in crate::api) fn standings(projector: &Projector, available: &AvailableFacts) -> RulesInForce {
     let mut standings = RuleStatistics { projector, available, tallies: BTreeMap::new() };
     let (adopted, now) = (projector.adoption(), projector.stamp());
     let mut since = adopted.as_ref().map_or(now, |adopted| adopted.at);
@@ -78,15 +78,15 @@ pub(in crate::api) fn standings(projector: &Projector, available: &AvailableFact
     }
     // Protocol detections have run since the cluster was created. The first flag gives a lower bound on its age.
     let began = projector.flags().next().map_or(now, |flag| flag.raised_at);
-    // Before scenarios were first adopted, the built-in rules raised other kinds too.
+    // Before rules were first adopted, the built-in rules raised other kinds too.
     let mut proven: BTreeSet<FlagKind> = PROVEN.into();
     proven.extend(standings.tallies.keys().filter_map(|origin| match origin {
         Origin::Protocol(kind) => Some(*kind),
-        Origin::Scenario(..) => None,
+        Origin::Rule(..) => None,
     }));
-    let scenarios = projector.scenarios().into_iter().flat_map(ScenarioSet::iter);
-    ScenariosInForce {
-        scenarios: scenarios.map(|scenario| standings.of_scenario(scenario, since)).collect(),
+    let rules = projector.rules().into_iter().flat_map(RuleSet::iter);
+    RulesInForce {
+        rules: rules.map(|rule| standings.of_rule(rule, since)).collect(),
         proven: proven.into_iter().map(|kind| standings.of_proof(kind, began)).collect(),
         adopted,
         allowed: projector.allowances().collect(),
@@ -94,29 +94,25 @@ pub(in crate::api) fn standings(projector: &Projector, available: &AvailableFact
 }
 
 impl RuleStatistics<'_> {
-    fn of_scenario(&self, scenario: &Scenario, since: Timestamp) -> ScenarioStanding {
-        ScenarioStanding {
-            name: scenario.name.clone(),
-            title: scenario.shown_title(),
-            summary: scenario.shown_summary(),
-            version: scenario.version,
-            status: scenario.status,
-            raises: scenario.raises,
-            says: scenario.says.clone(),
-            answered_by: self.projector.policies_for(scenario),
-            memory: self.projector.rule_memory(&scenario.name),
-            missing_facts: scenario
-                .unavailable_facts(self.available)
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
-            ..self.of(Origin::Scenario(&scenario.name, scenario.version), since)
+    fn of_rule(&self, rule: &Rule, since: Timestamp) -> RuleStanding {
+        RuleStanding {
+            name: rule.name.clone(),
+            title: rule.shown_title(),
+            summary: rule.shown_summary(),
+            version: rule.version,
+            status: rule.status,
+            raises: rule.raises,
+            says: rule.says.clone(),
+            answered_by: self.projector.policies_for(rule),
+            memory: self.projector.rule_memory(&rule.name),
+            missing_facts: rule.unavailable_facts(self.available).iter().map(ToString::to_string).collect(),
+            ..self.of(Origin::Rule(&rule.name, rule.version), since)
         }
     }
 
-    fn of_proof(&self, kind: FlagKind, since: Timestamp) -> ScenarioStanding {
+    fn of_proof(&self, kind: FlagKind, since: Timestamp) -> RuleStanding {
         let is_restricted = kind == FlagKind::Clone && self.projector.policies().is_none();
-        ScenarioStanding {
+        RuleStanding {
             name: kind.to_string(),
             title: default_title(kind.as_str()),
             summary: default_summary(kind.as_str()).unwrap_or_default().to_owned(),
@@ -131,7 +127,7 @@ impl RuleStatistics<'_> {
     }
 
     /// Fills in the counts; the caller fills in the rest.
-    fn of(&self, origin: Origin<'_>, since: Timestamp) -> ScenarioStanding {
+    fn of(&self, origin: Origin<'_>, since: Timestamp) -> RuleStanding {
         let none = Tally::default();
         let tally = self.tallies.get(&origin).unwrap_or(&none);
         let judged = tally.confirmed + tally.cleared;
@@ -141,7 +137,7 @@ impl RuleStatistics<'_> {
             let view = self.projector.slot_of(device).and_then(|slot| self.projector.device(slot));
             view.is_some_and(|device| device.has_customer())
         };
-        ScenarioStanding {
+        RuleStanding {
             name: String::new(),
             title: String::new(),
             summary: String::new(),

@@ -9,4 +9,5 @@ pub(super) mod naming;
 pub(super) mod reads;
 pub(super) mod removal;
 pub(super) mod search;
+mod search_hints;
 pub(super) mod theft;

@@ -72,10 +72,9 @@ async fn require_applied(state: &ApiState, index: LogIndex) -> Result<(), Refuse
 fn known_rule(state: &ApiState, rule: String) -> Result<String, Refused> {
     let rule = words("rule", rule)?;
     state.read(|projector| {
-        let scenarios =
-            projector.scenarios().into_iter().flat_map(|set| set.iter()).map(|it| it.name.as_str());
+        let rules = projector.rules().into_iter().flat_map(|set| set.iter()).map(|it| it.name.as_str());
         let kinds = FlagKind::ALL.iter().map(|kind| kind.as_str());
-        let mut known = scenarios.chain(kinds).chain(projector.flags().map(|flag| flag.breaker_name()));
+        let mut known = rules.chain(kinds).chain(projector.flags().map(|flag| flag.breaker_name()));
         if known.any(|name| name == rule) {
             return Ok(rule);
         }

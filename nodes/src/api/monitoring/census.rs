@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 /// Counting visits every device, and health checks run every second, so the cache lifetime grows with the fleet.
 const TERMINALS: Reuse = Reuse { per_device: Duration::from_micros(100), longest: Duration::from_secs(30) };
 /// Counting keys costs four times as much, and its result changes only with a key rotation.
-const KEYS: Reuse = Reuse { per_device: Duration::from_micros(600), longest: Duration::from_secs(300) };
+const KEYS: Reuse = Reuse { per_device: Duration::from_micros(600), longest: Duration::from_mins(5) };
 
 /// How long a count is cached.
 struct Reuse {

@@ -1,7 +1,7 @@
 //! Serves health checks before the log is open, reporting the node as live but not ready. Repairing the log can take a
 //! long time, and an orchestrator would otherwise keep killing the node.
 
-use super::health::with_troubles;
+use super::health::with_health_issues;
 use crate::api::ApiError;
 use crate::api::http::refusal::Refused;
 use crate::api::http::serve::{self, ApiAcceptor};
@@ -68,8 +68,9 @@ impl EarlyHealth {
 
 fn router(routes: Router, why: &'static str) -> Router {
     let live = async move || Json(Liveness { live: true, why: Some(why.to_owned()) });
-    let ready =
-        async move || (StatusCode::SERVICE_UNAVAILABLE, Json(with_troubles(vec![STARTING.because(why)])));
+    let ready = async move || {
+        (StatusCode::SERVICE_UNAVAILABLE, Json(with_health_issues(vec![STARTING.because(why)])))
+    };
     let rest =
         async move || Refused::new(RefusalCode::Unavailable, why, "try another node, or try again later");
     routes

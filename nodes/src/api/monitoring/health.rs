@@ -39,29 +39,30 @@ fn answer(ready: Readiness) -> (StatusCode, Json<Readiness>) {
 
 /// Computes readiness, considering only the reasons for which `counts` is true.
 fn judge(state: &ApiState, counts: fn(NotReadyCode) -> bool) -> Readiness {
-    let mut found = readiness::troubles(state);
-    found.retain(|finding| finding.trouble.unready.is_some_and(counts));
-    let mut others: Vec<_> = state.last_troubles.lock().iter().map(|finding| finding.trouble).collect();
-    others.retain(|trouble| trouble.unready.is_none() && !trouble.is_confidential);
+    let mut found = readiness::health_issues(state);
+    found.retain(|finding| finding.health_issue.unready.is_some_and(counts));
+    let mut others: Vec<_> =
+        state.last_health_issues.lock().iter().map(|finding| finding.health_issue).collect();
+    others.retain(|health_issue| health_issue.unready.is_none() && !health_issue.is_confidential);
     others.dedup();
-    found.extend(others.into_iter().map(|trouble| trouble.found()));
-    found.sort_by_key(|finding| position(finding.trouble.code));
+    found.extend(others.into_iter().map(|health_issue| health_issue.found()));
+    found.sort_by_key(|finding| position(finding.health_issue.code));
     let metrics = state.deps.raft.metrics().borrow_watched().clone();
     Readiness {
         leader: metrics.current_leader,
         applied: state.read(|projector| projector.applied()),
         lag_entries: readiness::lag_entries(state, &metrics),
-        ..with_troubles(found)
+        ..with_health_issues(found)
     }
 }
 
 /// The readiness of a node that has these health issues and no information about the log.
-pub(in crate::api) fn with_troubles(found: Vec<Finding>) -> Readiness {
-    let reason = |Finding { trouble, what }: &Finding| {
-        let what_to_do = trouble.next_step.to_owned();
-        Some(NotReadyReason { code: trouble.unready?, message: what.clone(), what_to_do })
+pub(in crate::api) fn with_health_issues(found: Vec<Finding>) -> Readiness {
+    let reason = |Finding { health_issue, what }: &Finding| {
+        let what_to_do = health_issue.next_step.to_owned();
+        Some(NotReadyReason { code: health_issue.unready?, message: what.clone(), what_to_do })
     };
     let why_not: Vec<_> = found.iter().filter_map(reason).collect();
-    let troubles = found.into_iter().map(Into::into).collect();
-    Readiness { ready: why_not.is_empty(), why_not, leader: None, applied: 0, lag_entries: 0, troubles }
+    let health_issues = found.into_iter().map(Into::into).collect();
+    Readiness { ready: why_not.is_empty(), why_not, leader: None, applied: 0, lag_entries: 0, health_issues }
 }

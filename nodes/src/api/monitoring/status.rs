@@ -31,19 +31,19 @@ use std::sync::atomic::Ordering;
 
 pub(in crate::api) async fn status(state: ApiState) -> Json<Status> {
     let counted = state.census.now(&state).await;
-    let status = without_troubles(&state, &counted);
+    let status = without_health_issues(&state, &counted);
     let found = health_issues::all(&state, &status, &counted);
     let authorizers = state.deps.measures.authorizers.list();
     let recent_requests = state.deps.measures.authorizers.recent_requests();
     Json(Status {
         authorizers,
         recent_requests,
-        troubles: found.into_iter().map(Into::into).collect(),
+        health_issues: found.into_iter().map(Into::into).collect(),
         ..status
     })
 }
 
-pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) -> Status {
+pub(in crate::api) fn without_health_issues(state: &ApiState, counted: &FleetCounts) -> Status {
     let deps = &state.deps;
     let metrics = deps.raft.metrics();
     let metrics = metrics.borrow_watched().clone();
@@ -114,7 +114,7 @@ pub(in crate::api) fn without_troubles(state: &ApiState, counted: &FleetCounts) 
         counters: state.counters_by_name().into_iter().map(|(name, it)| (name, it.count)).collect(),
         authorizers: Vec::new(),
         recent_requests: Vec::new(),
-        troubles: Vec::new(),
+        health_issues: Vec::new(),
     }
 }
 

@@ -8,19 +8,19 @@ use events::ids::{DeviceId, Slot};
 const RATE: Rate = Rate { burst: 12, every_millis: 10_000 };
 /// Additional activations of a cloned device, which are decrypted only to find the one with the owner's code. Otherwise
 /// the re-keys of many clones would lock the owner out.
-const CONTESTED_RATE: Rate = Rate { burst: 64, every_millis: 500 };
+const DISPUTED_RATE: Rate = Rate { burst: 64, every_millis: 500 };
 const DEVICES_MAX: usize = 65_536;
 
 pub(in crate::ingress) struct ActivationLimits {
     usual: Buckets<DeviceId>,
-    contested: Buckets<DeviceId>,
+    disputed: Buckets<DeviceId>,
 }
 
 impl Default for ActivationLimits {
     fn default() -> Self {
         ActivationLimits {
             usual: Buckets::new(RATE, DEVICES_MAX),
-            contested: Buckets::new(CONTESTED_RATE, DEVICES_MAX),
+            disputed: Buckets::new(DISPUTED_RATE, DEVICES_MAX),
         }
     }
 }
@@ -40,9 +40,9 @@ pub(super) fn charge(context: &IngressContext, slot: Slot, device: DeviceId) -> 
     if context.activation_limits.lock().usual.take(device, now) {
         return Allowance::Granted;
     }
-    let is_contested =
-        context.projector.read(|projector| projector.device(slot).is_some_and(|it| it.is_contested()));
-    match is_contested && context.activation_limits.lock().contested.take(device, now) {
+    let is_disputed =
+        context.projector.read(|projector| projector.device(slot).is_some_and(|it| it.is_disputed()));
+    match is_disputed && context.activation_limits.lock().disputed.take(device, now) {
         true => Allowance::OnlyOwnCode,
         false => Allowance::Exceeded,
     }

@@ -41,10 +41,10 @@ fn a_duplicate_message_is_answered_with_the_first_and_logged_once() {
         RowAdmission::Settling(40, "not applied")
     );
     queue.applied(39);
-    assert!(matches!(
+    std::assert_matches!(
         queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "still not"),
         RowAdmission::Settling(40, _)
-    ));
+    );
     queue.applied(40);
     assert_eq!(
         queue.row(row(Slot(1), Sequence(1), 7), Priority::High, free(), "the projector decides"),
@@ -147,12 +147,12 @@ fn events_have_their_own_limits_and_are_returned_when_the_queue_is_full() {
     let tick = Event::from(Tick {});
     assert!(queue.event(&tick, Priority::Normal, None, 1).is_ok());
     assert!(queue.event(&tick, Priority::Normal, None, 2).is_ok());
-    assert!(matches!(queue.event(&tick, Priority::Normal, None, 3), Err(NoPlace::Full(3))));
+    std::assert_matches!(queue.event(&tick, Priority::Normal, None, 3), Err(NoPlace::Full(3)));
     assert!(queue.event(&tick, Priority::High, None, 4).is_ok());
     assert_eq!(queue.take(ID).events, [1, 2, 4]);
     let code = events::ids::CodeDigest::from_bytes([0; 16]);
     let huge = Event::from(CodeVoided { code, reason: "x".repeat(300_000) });
-    assert!(matches!(queue.event(&huge, Priority::High, None, 5), Err(NoPlace::Malformed(5, _))));
+    std::assert_matches!(queue.event(&huge, Priority::High, None, 5), Err(NoPlace::Malformed(5, _)));
 }
 
 #[test]
@@ -160,11 +160,11 @@ fn a_message_in_flight_is_not_queued_twice() {
     let mut queue = a_queue();
     let (tick, tag) = (Event::from(Tick {}), Some([7; 16]));
     assert!(queue.event(&tick, Priority::Normal, tag, 1).is_ok());
-    assert!(matches!(queue.event(&tick, Priority::Normal, tag, 2), Err(NoPlace::UnderWay(2))));
+    std::assert_matches!(queue.event(&tick, Priority::Normal, tag, 2), Err(NoPlace::UnderWay(2)));
     let taken = queue.take(ID);
-    assert!(matches!(queue.event(&tick, Priority::Normal, tag, 3), Err(NoPlace::UnderWay(3))));
+    std::assert_matches!(queue.event(&tick, Priority::Normal, tag, 3), Err(NoPlace::UnderWay(3)));
     queue.committed(taken.contents, 9);
-    assert!(matches!(queue.event(&tick, Priority::Normal, tag, 4), Err(NoPlace::UnderWay(4))));
+    std::assert_matches!(queue.event(&tick, Priority::Normal, tag, 4), Err(NoPlace::UnderWay(4)));
     queue.applied(9);
     assert!(queue.event(&tick, Priority::Normal, tag, 5).is_ok());
 }

@@ -25,7 +25,7 @@ pub(super) async fn report(
         Err(error) => Some(format!("its record of lost writes cannot be read: {error}")),
     };
     let is_raised = what.is_some();
-    projector.measures().troubles.set(&WRITES_LOST, what);
+    projector.measures().health_issues.set(&WRITES_LOST, what);
     // The first generation acknowledges nothing, even if its event was lost too.
     let generation = projector.read(Projector::generation).max(Generation::FIRST);
     async move {
@@ -36,7 +36,7 @@ pub(super) async fn report(
             if let Err(error) = blocking(move || LostWrites::clear(&*disk, &dir)).await {
                 tracing::warn!(%error, "the lost writes will be reported again after a restart");
             }
-            projector.measures().troubles.set(&WRITES_LOST, None);
+            projector.measures().health_issues.set(&WRITES_LOST, None);
         }
         std::future::pending::<()>().await;
     }

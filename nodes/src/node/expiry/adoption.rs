@@ -18,7 +18,7 @@ use tokio::time::Instant;
 /// The snapshot is scrubbed again after this many times the duration of the last scrub, within the limits below.
 const SCRUB_REST_RATIO: u32 = 1_000;
 const SCRUB_EVERY_MIN: Duration = Duration::from_secs(2);
-const SCRUB_EVERY_MAX: Duration = Duration::from_secs(3_600);
+const SCRUB_EVERY_MAX: Duration = Duration::from_hours(1);
 
 #[derive(Default)]
 pub(super) struct Adoption {
@@ -125,7 +125,7 @@ impl ExpiryTask {
             "neither it nor a reachable peer has an intact snapshot of the horizon at log index {}",
             horizon.index
         );
-        self.measures.troubles.set(&HORIZON_DAMAGED, state.is_none().then(|| cause.clone()));
+        self.measures.health_issues.set(&HORIZON_DAMAGED, state.is_none().then(|| cause.clone()));
         let (state, horizon) = (state.ok_or(cause)?, horizon.clone());
         self.blocking(move |task| {
             for dir in &lacking {

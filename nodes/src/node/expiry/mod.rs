@@ -67,11 +67,11 @@ impl ExpiryTask {
             let restored = is_restored
                 .then(|| "a restore has suspended expiry, because it may have lost a legal hold".to_owned());
             let failure = adopted.and(proposed).err().map(|error| error.to_string());
-            task.measures.troubles.set(&EXPIRY_BLOCKED, failure.or(restored));
+            task.measures.health_issues.set(&EXPIRY_BLOCKED, failure.or(restored));
             let notice = scheduled.map(|(age, _)| {
                 format!("history older than {} is scheduled to be deleted", in_words(age / 1_000))
             });
-            task.measures.troubles.set(&EXPIRY_SCHEDULED, notice);
+            task.measures.health_issues.set(&EXPIRY_SCHEDULED, notice);
             ticks::next(CHECK_EVERY).await;
         }
     }

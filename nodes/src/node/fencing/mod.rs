@@ -35,7 +35,7 @@ const VISITS_MILLIS: u64 = 30 * 86_400_000;
 /// Members of one cluster have similar terms, and a rebuilt cluster has a far higher one.
 const TERMS_APART_MAX: u64 = 1_000;
 /// A ticket of another generation is reported for this long.
-const TICKET_FOR: Duration = Duration::from_secs(60);
+const TICKET_FOR: Duration = Duration::from_mins(1);
 
 pub(super) struct FencingTask {
     generations: Generations,
@@ -158,7 +158,7 @@ impl FencingTask {
 
     fn report(&self, rivals: &[&Rival]) {
         let Generations { config, fence, projector, .. } = &self.generations;
-        let (board, closed, own) = (&projector.measures().troubles, fence.closed(), fence.generation());
+        let (board, closed, own) = (&projector.measures().health_issues, fence.closed(), fence.generation());
         let list = |rivals: &[&Rival]| rivals.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let leader = self.raft.metrics().borrow_watched().current_leader;
         let is_lagging = leader.is_some_and(|leader| {

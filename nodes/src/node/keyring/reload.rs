@@ -44,7 +44,7 @@ impl Reloader {
                 let refusal = reloaded.unwrap_or_else(|error| Err(error.to_string())).err();
                 (seen, retry_at) = (digest, refusal.is_some().then(|| Instant::now() + RETRY_AFTER));
                 let what = refusal.map(|why| format!("it keeps its previous keyring, because {why}"));
-                self.measures.troubles.set(&KEYRING_REFUSED, what);
+                self.measures.health_issues.set(&KEYRING_REFUSED, what);
             }
         }
     }

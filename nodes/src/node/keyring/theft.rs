@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
-const RETRY_AFTER: Duration = Duration::from_secs(60);
+const RETRY_AFTER: Duration = Duration::from_mins(1);
 
 /// A node that knows of the theft only from the log may still start, because it has not received the new keyring yet.
 pub(in crate::node) fn refuse_stolen(
@@ -43,7 +43,7 @@ pub(in crate::node) async fn report_stolen(
     let cluster = keyring.current().cluster;
     let record =
         tokio::task::spawn_blocking(move || TheftRecord::read(&*disk, &data, cluster)).await.ok().flatten();
-    let issues = &projector.measures().troubles;
+    let issues = &projector.measures().health_issues;
     while record
         .is_some_and(|record| record.stolen_through > keyring.current().stolen_through(KeyList::Cluster))
     {

@@ -129,7 +129,7 @@ async fn a_receiver_that_accepts_test_events_has_its_refusals_counted_immediatel
 
 #[tokio::test]
 async fn a_gone_receiver_is_retried_daily_and_then_gets_the_events_it_missed() {
-    const HOUR: Duration = Duration::from_secs(3600);
+    const HOUR: Duration = Duration::from_hours(1);
     let mut scene = Scene::new(|_, _| 410).await;
     let (counters, answers) = (scene.to.counters.clone(), scene.answers.clone());
     let sending = tokio::spawn(async move {

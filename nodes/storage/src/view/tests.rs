@@ -86,10 +86,10 @@ fn a_snapshot_past_the_log_ends_history_at_the_commit_index() {
 #[test]
 fn a_purge_that_contradicts_the_log_is_refused() {
     let mut view = view_of(&[entry(1, 0), entry(1, 1)]);
-    assert!(matches!(
+    std::assert_matches!(
         view.purge(at(2, 1)),
         Err(StorageError::PurgeConflict { index: 1, held: 1, purged: 2 })
-    ));
+    );
 }
 
 #[test]

@@ -382,7 +382,7 @@ fn another_nodes_archive_is_refused_and_a_manifest_truncated_by_a_crash_is_conti
     retention(&disk).archive().unwrap();
     let dirs = (PathBuf::from(LOG_DIR), PathBuf::from(ARCHIVE_DIR));
     let other = Retention::new(disk.as_disk(), dirs, (CLUSTER, 2), keys());
-    assert!(matches!(other.archive(), Err(StorageError::OtherNode { .. })));
+    std::assert_matches!(other.archive(), Err(StorageError::OtherNode { .. }));
 
     let manifest = Path::new(ARCHIVE_DIR).join(MANIFEST_FILE);
     let whole = disk.bytes(&manifest);

@@ -159,10 +159,8 @@ fn an_archive_mixed_by_an_earlier_version_is_reported_until_the_older_part_is_mo
 
     retention(&disk).archive().unwrap();
     for error in [retention(&disk).check().unwrap_err(), history_in(&disk, ARCHIVE_DIR).unwrap_err()] {
-        assert!(
-            matches!(&error, StorageError::MixedArchive { next, .. } if *next == archived(last + 1)),
-            "{error}"
-        );
+        std::assert_matches!(&error, StorageError::MixedArchive { next, .. } if *next == archived(last + 1),
+            "{error}");
     }
     (1..=last).for_each(|number| disk.lose(&archived(number)));
     retention(&disk).check().unwrap();
@@ -177,7 +175,7 @@ fn another_clusters_segments_are_untouched_even_without_their_manifest() {
     drop(open_with(&disk.as_disk(), nodes_storage::log::LogOptions { cluster, ..small() }).unwrap());
     let (dirs, before) = ((LOG_DIR.into(), ARCHIVE_DIR.into()), disk.bytes(&archived(1)));
     let refused = Retention::new(disk.as_disk(), dirs, (cluster, NODE), keys()).archive();
-    assert!(matches!(refused, Err(StorageError::OtherCluster { .. })), "{refused:?}");
+    std::assert_matches!(refused, Err(StorageError::OtherCluster { .. }));
     assert_eq!(disk.bytes(&archived(1)), before);
 }
 

@@ -21,7 +21,7 @@ use ops_present::views::shared_properties::{Distinction, distinctions};
 
 use nodes_api::endpoints;
 use nodes_client::Api;
-use projector::scenario::default_title;
+use projector::rule::default_title;
 use projector::view::{FlagGroup, FlagGroups, FlagSubject, FlagView};
 use projector::{CaseStatus, CaseView, EscalationView};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +42,7 @@ pub(super) struct Attack {
     /// Unknown if none of its flags is among the latest.
     kind: Option<FlagKind>,
     count: u32,
-    /// Only experimental scenarios detected the attack, so no policy responds to it.
+    /// Only experimental rules detected the attack, so no policy responds to it.
     is_on_trial: bool,
     latest: Timestamp,
     /// The latest subjects, with the labels that are known.

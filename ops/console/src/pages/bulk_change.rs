@@ -95,7 +95,7 @@ pub(super) async fn read(api: &Api, only_current: bool, limit: usize) -> Vec<Bul
 pub(super) fn current(changes: &[BulkChangeView], forms: &Forms, now: Timestamp) -> Html {
     html! {
         @if !changes.is_empty() {
-            ul.troubles aria-label="Bulk changes" {
+            ul.health_issues aria-label="Bulk changes" {
                 @for change in changes {
                     li.warn[change.waits_until.is_some() || !change.impact.takes_service()] {
                         strong { (link(change, &says(change))) } " " (standing(change))

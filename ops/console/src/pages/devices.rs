@@ -14,7 +14,7 @@ use nodes_api::{Cursor, DeviceQuery, RefusalCode, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{REFUSED, refused};
 use ops_present::output::thousands;
-use ops_present::views::scenarios::in_force;
+use ops_present::views::rules::in_force;
 use ops_present::views::search::firmware_text;
 use projector::names::key;
 use projector::view::{DeviceSummary, ServiceReason};
@@ -91,7 +91,7 @@ fn screen(
 async fn rules(api: &Api) -> BTreeSet<(String, String)> {
     let Ok(known) = in_force(api).await else { return BTreeSet::new() };
     let titles = RuleTitles::of(&known);
-    let all = known.scenarios.iter().chain(&known.proven);
+    let all = known.rules.iter().chain(&known.proven);
     all.map(|rule| (titles.title(&rule.name), rule.name.clone())).collect()
 }
 

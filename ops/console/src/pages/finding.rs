@@ -22,7 +22,7 @@ use nodes_api::{FlagDetail, endpoints};
 use nodes_client::Api;
 use ops_present::output::{counted, thousands};
 use projector::EscalationView;
-use projector::scenario::default_title;
+use projector::rule::default_title;
 use projector::view::advice::Advice;
 use projector::view::{DeviceSummary, FlagDecision, FlagSubject, FlagView, ObservationView};
 
@@ -226,7 +226,7 @@ pub(super) fn facts(FlagDetail { flag, right, .. }: &FlagDetail, now: Timestamp)
         dd {
             @match &flag.found {
                 None => "a built-in check",
-                Some(found) => { "rule " a.id href={ "/scenarios#rule-" (found.scenario) } { (found.scenario) } @if found.reports_only { " (experimental: no automated action)" } }
+                Some(found) => { "rule " a.id href={ "/scenarios#rule-" (found.rule) } { (found.rule) } @if found.reports_only { " (experimental: no automated action)" } }
             }
         }
         @if let Some(found) = flag.found.as_ref().filter(|found| !found.honest.is_empty()) { dt { "Benign causes" } dd { (found.honest.join("; ")) } }
@@ -346,7 +346,7 @@ mod tests {
 
     #[test]
     fn the_headline_of_each_shipped_rule_has_no_placeholder_command_or_doubled_word() {
-        for rule in projector::scenario::shipped().iter() {
+        for rule in projector::rule::shipped().iter() {
             let found = json!({
                 "scenario": rule.name, "version": 1, "reports_only": false, "says": rule.says, "members": [],
                 "honest": [], "gave_way": 0,

@@ -11,7 +11,7 @@ use maud::{Html, html};
 use nodes_api::endpoints;
 use ops_present::output::thousands;
 use ops_present::views::cases::group_contents;
-use projector::scenario::default_title;
+use projector::rule::default_title;
 use projector::view::FlagGroup;
 
 /// Renders nothing if there is nothing to combine, or the user may not decide it. The group was read at `through`.

@@ -79,8 +79,8 @@ fn most_urgent(mut changes: Vec<BulkChangeView>) -> Vec<BulkChangeView> {
 
 /// The headline, with the number of health issues and attack types.
 fn state(now: &Overview, headline: &str, attack_types: usize) -> Html {
-    let (sign, picture) = match now.troubles.first() {
-        Some(worst) if worst.trouble.severity > Severity::Warning => ("bad", "look"),
+    let (sign, picture) = match now.health_issues.first() {
+        Some(worst) if worst.health_issue.severity > Severity::Warning => ("bad", "look"),
         None if attack_types == 0 && now.undecided == 0 => ("good", "well"),
         _ => ("warn", "look"),
     };
@@ -90,8 +90,8 @@ fn state(now: &Overview, headline: &str, attack_types: usize) -> Html {
             div {
                 h1 { (headline) }
                 p.facts {
-                    @if now.troubles.is_empty() { span { "The cluster is healthy" } }
-                    @else { a.bad href="#health" { (counted(now.troubles.len(), "health issue")) } }
+                    @if now.health_issues.is_empty() { span { "The cluster is healthy" } }
+                    @else { a.bad href="#health" { (counted(now.health_issues.len(), "health issue")) } }
                     @if attack_types > 0 { a href="#attacks" { (counted(attack_types, "attack type")) } }
                     (time(now.log_time))
                 }
@@ -102,12 +102,12 @@ fn state(now: &Overview, headline: &str, attack_types: usize) -> Html {
 
 fn health_issues(now: &Overview) -> Html {
     html! {
-        @if !now.troubles.is_empty() {
-            ul.troubles #health aria-label="Health issues" {
-                @for one in &now.troubles {
-                    li.warn[one.trouble.severity == Severity::Warning] {
+        @if !now.health_issues.is_empty() {
+            ul.health_issues #health aria-label="Health issues" {
+                @for one in &now.health_issues {
+                    li.warn[one.health_issue.severity == Severity::Warning] {
                         strong { (sentence(&one.cause())) }
-                        p { (super::advice::health_advice(&one.trouble)) " " code title=(one.trouble.guide) { (one.trouble.code) } }
+                        p { (super::advice::health_advice(&one.health_issue)) " " code title=(one.health_issue.guide) { (one.health_issue.code) } }
                     }
                 }
             }

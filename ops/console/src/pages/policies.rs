@@ -7,7 +7,7 @@ use maud::{Html, html};
 use nodes_api::Policies;
 use ops_present::output::{joined, thousands};
 use projector::policy::Policy;
-use projector::scenario::default_title;
+use projector::rule::default_title;
 
 pub(super) fn policies(policies: &Policies, titles: &RuleTitles) -> Html {
     html! {
@@ -38,7 +38,7 @@ pub(super) fn policies(policies: &Policies, titles: &RuleTitles) -> Html {
 /// The flags that a policy responds to.
 fn answers(policy: &Policy, titles: &RuleTitles) -> String {
     let has_all_kinds = policy.flags.len() == FlagKind::ALL.len();
-    let mut text = match &policy.scenarios {
+    let mut text = match &policy.rules {
         Some(rules) => joined(rules.iter().map(|rule| titles.title(rule)), "; "),
         None if has_all_kinds => "every flag".to_owned(),
         None => joined(policy.flags.iter().map(|kind| default_title(kind.as_str())), "; "),
@@ -60,11 +60,8 @@ mod tests {
         let clone = shipped.iter().find(|policy| policy.name == "clone").expect("one for clones");
         let titles = RuleTitles::default();
         assert_eq!(answers(clone, &titles), "Copied devices");
-        let all = Policy {
-            flags: FlagKind::ALL.to_vec(),
-            scenarios: Some(vec!["rush".to_owned()]),
-            ..clone.clone()
-        };
+        let all =
+            Policy { flags: FlagKind::ALL.to_vec(), rules: Some(vec!["rush".to_owned()]), ..clone.clone() };
         assert_eq!(answers(&all, &titles), "Rush");
     }
 }

@@ -1,9 +1,9 @@
 //! The titles and summaries under which pages show rules.
 
-use nodes_api::ScenariosInForce;
+use nodes_api::RulesInForce;
 use nodes_client::Api;
-use ops_present::views::scenarios::in_force;
-use projector::scenario::{default_summary, default_title};
+use ops_present::views::rules::in_force;
+use projector::rule::{default_summary, default_title};
 use std::collections::BTreeMap;
 
 /// The title and the summary of each active rule, by name. Other rules have the defaults for their names.
@@ -16,8 +16,8 @@ impl RuleTitles {
         in_force(api).await.map(|known| RuleTitles::of(&known)).unwrap_or_default()
     }
 
-    pub(super) fn of(known: &ScenariosInForce) -> Self {
-        let titled = known.scenarios.iter().filter(|rule| !rule.title.is_empty());
+    pub(super) fn of(known: &RulesInForce) -> Self {
+        let titled = known.rules.iter().filter(|rule| !rule.title.is_empty());
         RuleTitles(
             titled.map(|rule| (rule.name.clone(), (rule.title.clone(), rule.summary.clone()))).collect(),
         )

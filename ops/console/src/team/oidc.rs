@@ -30,7 +30,7 @@ use zeroize::Zeroizing;
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 /// How long the provider's endpoints and keys are cached.
-const METADATA_KEPT_FOR: Duration = Duration::from_secs(60);
+const METADATA_KEPT_FOR: Duration = Duration::from_mins(1);
 /// A signature by an unknown key makes the console read the keys again, at most this often.
 const KEYS_READ_EVERY: Duration = Duration::from_secs(5);
 

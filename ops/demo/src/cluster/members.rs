@@ -21,8 +21,8 @@ use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
 /// How long to wait while the nodes make no progress. On a busy machine, startup alone takes a minute.
-const READY_WITHIN: Duration = Duration::from_secs(120);
-const REPLAYED_WITHIN: Duration = Duration::from_secs(900);
+const READY_WITHIN: Duration = Duration::from_mins(2);
+const REPLAYED_WITHIN: Duration = Duration::from_mins(15);
 
 /// The nodes of one cluster, killed when dropped.
 pub struct DevCluster {

@@ -55,7 +55,7 @@ pub struct LocalPlan<'a> {
     pub gate: bool,
     /// If set, the server accepts only TLS connections, and at most this many per second.
     pub tls_logins_per_second: Option<u32>,
-    /// The cluster adopts the shipped scenarios and policies.
+    /// The cluster adopts the shipped rules and policies.
     pub rules: bool,
     /// The interval of the terminals' heartbeats.
     pub heartbeat_millis: u32,

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-const TRUE_WITHIN: Duration = Duration::from_secs(120);
+const TRUE_WITHIN: Duration = Duration::from_mins(2);
 const STOP_WITHIN: Duration = Duration::from_secs(15);
 
 pub struct NodeProcesses {
@@ -126,7 +126,7 @@ impl NodeProcesses {
             Ok(fit(&last).then_some(()))
         })
         .await;
-        let seen = Vec::from_iter(last.iter().map(|it| (it.node, it.role, it.applied, &it.troubles)));
+        let seen = Vec::from_iter(last.iter().map(|it| (it.node, it.role, it.applied, &it.health_issues)));
         result.with_context(|| format!("{}: {seen:?}", self.dir.display()))?;
         Ok(last)
     }

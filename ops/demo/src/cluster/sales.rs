@@ -13,7 +13,7 @@ use provisioning::codes::{IssuedCodes, SaleTerms};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 /// The delay before a retry.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 

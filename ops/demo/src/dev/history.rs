@@ -16,7 +16,7 @@ pub(super) const HOURS: u64 = 26;
 /// The address from which real agents log in to NATS.
 pub(super) const HOME_ADDRESS: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
-const PRESENT_WITHIN: Duration = Duration::from_secs(60);
+const PRESENT_WITHIN: Duration = Duration::from_mins(1);
 
 pub(super) fn clock() -> Arc<FakeClock> {
     let start = ops_present::times::now().as_millis().saturating_sub(HOURS * HOUR_MILLIS);

@@ -12,7 +12,7 @@ use ops_present::output::counted;
 use std::time::{Duration, Instant};
 
 /// How long `muster dev` waits without progress.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const PATIENCE: Duration = Duration::from_mins(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 const TELL_EVERY: Duration = Duration::from_secs(10);
 

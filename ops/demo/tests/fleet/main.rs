@@ -87,7 +87,7 @@ impl Crowd {
         };
         let stopped = async { drop(stopped.await) };
         let running = run(options, self.specs.clone(), stopped, progress);
-        tokio::time::timeout(Duration::from_secs(60), running).await.expect("a fleet in time").unwrap()
+        tokio::time::timeout(Duration::from_mins(1), running).await.expect("a fleet in time").unwrap()
     }
 }
 

@@ -43,9 +43,9 @@ impl Story {
         let size =
             format!("{}, {}", counted(overview.devices, "terminal"), counted(overview.nodes.len(), "node"));
         frame.render_widget(Line::from(vec!["muster demo  ".bold(), size.dim()]), head);
-        let health = match overview.troubles.first() {
+        let health = match overview.health_issues.first() {
             _ if !is_current => "● the cluster does not answer".red(),
-            Some(issue) => format!("● {}", issue.trouble.code).yellow(),
+            Some(issue) => format!("● {}", issue.health_issue.code).yellow(),
             None => "● no health issues".green(),
         };
         frame.render_widget(Line::from(health).right_aligned(), head);

@@ -18,7 +18,7 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ClusterHealthIssue {
     #[serde(flatten)]
-    pub trouble: HealthIssueView,
+    pub health_issue: HealthIssueView,
     /// The names of those nodes; empty for a health issue of the whole cluster.
     pub nodes: Vec<String>,
 }
@@ -28,21 +28,21 @@ impl ClusterHealthIssue {
     #[must_use]
     pub fn cause(&self) -> String {
         match self.nodes.is_empty() {
-            true => self.trouble.what.clone(),
-            false => format!("{}: {}", self.nodes.join(", "), self.trouble.what),
+            true => self.health_issue.what.clone(),
+            false => format!("{}: {}", self.nodes.join(", "), self.health_issue.what),
         }
     }
 }
 
 impl From<Finding> for ClusterHealthIssue {
     fn from(finding: Finding) -> Self {
-        ClusterHealthIssue { trouble: finding.into(), nodes: Vec::new() }
+        ClusterHealthIssue { health_issue: finding.into(), nodes: Vec::new() }
     }
 }
 
 impl fmt::Display for ClusterHealthIssue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let HealthIssueView { code, severity, next_step, guide, .. } = &self.trouble;
+        let HealthIssueView { code, severity, next_step, guide, .. } = &self.health_issue;
         write!(f, "{} {code}: {}\n  → {next_step} ({guide})", severity.as_str(), self.cause())
     }
 }
@@ -100,44 +100,46 @@ impl Survey {
 
     /// Sorted by severity, worst first. At equal severity, causes come before their effects.
     #[must_use]
-    pub fn troubles(&self) -> Vec<ClusterHealthIssue> {
+    pub fn health_issues(&self) -> Vec<ClusterHealthIssue> {
         let mut found: Vec<ClusterHealthIssue> =
             self.seen_from_outside().into_iter().map(Into::into).collect();
         let (newest, limit) = (self.newest().map(|status| status.node), self.limit_of_unready());
         if newest.is_some() {
             // If any node responds, its status determines how serious another node's absence is.
-            found.iter_mut().for_each(|one| one.trouble.severity = Severity::Warning);
+            found.iter_mut().for_each(|one| one.health_issue.severity = Severity::Warning);
         }
         found.extend(self.between_nodes().into_iter().map(Into::into));
-        let has_no_leader = found.iter().any(|one| one.trouble.code == health_issues::NO_LEADER.code);
+        let has_no_leader = found.iter().any(|one| one.health_issue.code == health_issues::NO_LEADER.code);
         for status in self.answered() {
-            for mut trouble in status.troubles.clone() {
-                let is_said = has_no_leader && trouble.code == health_issues::NO_LEADER.code;
-                if is_said || (trouble.of_cluster && Some(status.node) != newest) {
+            for mut health_issue in status.health_issues.clone() {
+                let is_said = has_no_leader && health_issue.code == health_issues::NO_LEADER.code;
+                if is_said || (health_issue.of_cluster && Some(status.node) != newest) {
                     continue;
                 }
-                let definition = health_issues::ALL.get(position(&trouble.code));
-                if trouble.not_ready.is_some() && !definition.is_some_and(|it| it.is_data_loss) {
-                    trouble.severity = trouble.severity.min(limit);
+                let definition = health_issues::ALL.get(position(&health_issue.code));
+                if health_issue.not_ready.is_some() && !definition.is_some_and(|it| it.is_data_loss) {
+                    health_issue.severity = health_issue.severity.min(limit);
                 }
-                let node = (!trouble.of_cluster).then(|| status.name.clone());
-                match found.iter_mut().find(|one| one.trouble == trouble) {
+                let node = (!health_issue.of_cluster).then(|| status.name.clone());
+                match found.iter_mut().find(|one| one.health_issue == health_issue) {
                     Some(same) => same.nodes.extend(node),
-                    None => found.push(ClusterHealthIssue { trouble, nodes: node.into_iter().collect() }),
+                    None => {
+                        found.push(ClusterHealthIssue { health_issue, nodes: node.into_iter().collect() })
+                    }
                 }
             }
         }
-        if found.iter().any(|one| one.trouble.code == health_issues::RESTORE_WAITS.code) {
+        if found.iter().any(|one| one.health_issue.code == health_issues::RESTORE_WAITS.code) {
             // Members that were not restored report only the symptoms, so replace those with the cause.
             let effects =
                 [&health_issues::NO_LEADER, &health_issues::NO_QUORUM, &health_issues::LOG_STANDS_STILL];
-            let worst = found.iter().map(|one| one.trouble.severity).max().unwrap_or(Severity::Outage);
-            found.retain(|one| effects.iter().all(|effect| one.trouble.code != effect.code));
+            let worst = found.iter().map(|one| one.health_issue.severity).max().unwrap_or(Severity::Outage);
+            found.retain(|one| effects.iter().all(|effect| one.health_issue.code != effect.code));
             let waiting =
-                found.iter_mut().filter(|one| one.trouble.code == health_issues::RESTORE_WAITS.code);
-            waiting.for_each(|one| one.trouble.severity = worst);
+                found.iter_mut().filter(|one| one.health_issue.code == health_issues::RESTORE_WAITS.code);
+            waiting.for_each(|one| one.health_issue.severity = worst);
         }
-        found.sort_by_key(|one| (Reverse(one.trouble.severity), position(&one.trouble.code)));
+        found.sort_by_key(|one| (Reverse(one.health_issue.severity), position(&one.health_issue.code)));
         found
     }
 
@@ -145,8 +147,8 @@ impl Survey {
     fn limit_of_unready(&self) -> Severity {
         let answered = self.answered();
         let worst = |status: &&Status| {
-            let unready = status.troubles.iter().filter(|trouble| trouble.not_ready.is_some());
-            unready.map(|trouble| trouble.severity).max().unwrap_or(Severity::Warning)
+            let unready = status.health_issues.iter().filter(|health_issue| health_issue.not_ready.is_some());
+            unready.map(|health_issue| health_issue.severity).max().unwrap_or(Severity::Warning)
         };
         let was_asked = |id| answered.iter().any(|status| status.node == id);
         let mut members = answered.iter().flat_map(|status| &status.members);
@@ -237,7 +239,7 @@ impl Survey {
 fn was_removed(node: &Status, newest: &Status) -> bool {
     let is_member = |id| newest.members.iter().any(|member| member.id == id);
     node.last_log.is_some()
-        && node.troubles.iter().all(|issue| issue.code != health_issues::RESTORE_WAITS.code)
+        && node.health_issues.iter().all(|issue| issue.code != health_issues::RESTORE_WAITS.code)
         && node.node != newest.node
         && !is_member(node.node)
         && node.members.iter().any(|member| is_member(member.id))
@@ -249,7 +251,7 @@ fn without_answer(url: &str, error: &anyhow::Error) -> Finding {
     let says = |words: &[&str]| words.iter().any(|words| why.contains(words));
     let is_refusal = code_of(error) == REFUSED;
     let address = url.trim_start_matches("https://");
-    let (trouble, what) = if says(&["invalid peer certificate"]) {
+    let (health_issue, what) = if says(&["invalid peer certificate"]) {
         (
             &health_issues::API_UNTRUSTED,
             format!("node {address} presents a certificate that this context cannot verify"),
@@ -263,7 +265,7 @@ fn without_answer(url: &str, error: &anyhow::Error) -> Finding {
     } else {
         (&health_issues::NODE_AWAY, format!("node {address} does not answer"))
     };
-    trouble.because(format!("{what}: {why}"))
+    health_issue.because(format!("{what}: {why}"))
 }
 
 /// Whether two nodes at the same feature level have different digests at the same index.

@@ -26,7 +26,8 @@ pub struct Overview {
     pub log_time: Timestamp,
     pub applied: LogIndex,
     /// Health issues, worst first.
-    pub troubles: Vec<ClusterHealthIssue>,
+    #[serde(rename = "troubles")]
+    pub health_issues: Vec<ClusterHealthIssue>,
     pub devices: u32,
     pub legitimacy: BTreeMap<Legitimacy, u32>,
     pub heartbeats: u64,
@@ -79,13 +80,13 @@ impl OverviewReader {
         let (survey, charts, undecided) =
             tokio::join!(Survey::of(&self.api), self.api.get(endpoints::CHARTS), cases::undecided(&self.api));
         let Some(newest) = survey.newest() else {
-            return Err(refused(UNREACHABLE, None, joined(survey.troubles(), "\n")));
+            return Err(refused(UNREACHABLE, None, joined(survey.health_issues(), "\n")));
         };
         self.measure(newest);
         // A node that serves only its status still has an overview.
         let (charts, undecided) = (charts.unwrap_or_default(), undecided.unwrap_or_default());
         let mut now = now_of(newest, &survey, charts, undecided, self.rate);
-        now.troubles.extend(self.api.old_state().map(|old| OLD_STATE.because(old.to_string()).into()));
+        now.health_issues.extend(self.api.old_state().map(|old| OLD_STATE.because(old.to_string()).into()));
         Ok(now)
     }
 
@@ -119,7 +120,7 @@ fn now_of(
         cluster: newest.cluster,
         log_time: newest.stamp,
         applied: newest.applied,
-        troubles: survey.troubles(),
+        health_issues: survey.health_issues(),
         devices: counts.burned,
         legitimacy: counts.legitimacy.clone(),
         heartbeats: counts.heartbeats,

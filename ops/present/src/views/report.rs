@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The time limit for reading the devices of one rule.
-const READ_FOR: Duration = Duration::from_secs(60);
+const READ_FOR: Duration = Duration::from_mins(1);
 
 /// The number of flags shown per rule.
 const LATEST: usize = 3;

@@ -5,7 +5,7 @@
 //!   part = AES-256-GCM(snappy(postcard)), with a key of this file alone
 //! ```
 //!
-//! The header stores the position of each signal kind, so that kinds that no scenario needs are skipped. A file is
+//! The header stores the position of each signal kind, so that kinds that no rule needs are skipped. A file is
 //! treated as missing if it cannot be decrypted, has another feature level, or has implausible sizes.
 
 use aes_gcm::Aes256Gcm;
@@ -15,7 +15,7 @@ use events::log::keys::{SALT_BYTES, SegmentKeys};
 use events::time::Timestamp;
 use platform::entropy::{Entropy as _, OsEntropy};
 use projector::SNAPSHOT_VERSION;
-use projector::scenario::Note;
+use projector::rule::Note;
 use projector::signal::SignalKind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

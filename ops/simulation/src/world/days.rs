@@ -169,12 +169,12 @@ impl World<'_> {
             self.cluster.note_login(one.device, one.place.network);
             return self.settle(terminal);
         }
-        let is_troubled = self.packet_faults.lost > 0;
-        if is_troubled {
+        let has_health_issue = self.packet_faults.lost > 0;
+        if has_health_issue {
             self.change_between_boots(terminal);
         }
         self.cluster.note_login(self.terminals[terminal].device, self.terminals[terminal].place.network);
-        let fails = is_troubled && self.chance.happens(of_boots::POWER_FAILS);
+        let fails = has_health_issue && self.chance.happens(of_boots::POWER_FAILS);
         let fails_in = fails.then(|| self.chance.below(STEPS_OF_A_BOOT) as u32);
         let public = self.cluster.public.clone();
         match self.terminals[terminal].boot(now, &public, fails_in, &mut self.chance) {

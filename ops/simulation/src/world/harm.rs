@@ -30,8 +30,7 @@ impl World<'_> {
                     let found =
                         self.cluster.read(|fold| fold.flag(&flag).and_then(|flag| flag.found.clone()));
                     if found.as_ref().is_none_or(|found| !found.reports_only) {
-                        let by =
-                            found.map_or("proof".to_owned(), |found| format!("rule {}", found.scenario));
+                        let by = found.map_or("proof".to_owned(), |found| format!("rule {}", found.rule));
                         self.harmed(Harm::Flagged, &subject, format!("{rule_name}, by {by}"));
                     }
                 }

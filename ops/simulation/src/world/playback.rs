@@ -121,7 +121,7 @@ mod tests {
     use crate::fleet::{Fleet, Size};
     use crate::life::Life;
     use crate::rules::Rules;
-    use projector::scenario::ScenarioSet;
+    use projector::rule::RuleSet;
     use std::sync::atomic::AtomicBool;
 
     /// A small fleet rarely has such a firewall by chance.
@@ -129,7 +129,7 @@ mod tests {
     fn playing_behind_a_firewall_reaches_the_rules() {
         let rule = "[scenario.firewall]\nstatus = \"stable\"\non = \"service_without_heartbeats\"\n\
                     group_by = \"device\"\ncapacity = 0\nleak_every = \"30d\"\n";
-        let rules = Rules { scenarios: ScenarioSet::read_adopted(rule).unwrap(), policies: None };
+        let rules = Rules { rules: RuleSet::read_adopted(rule).unwrap(), policies: None };
         let fleet = Fleet::new(Size { terminals: 200, new: 20 });
         let mut world = World::new(&fleet.base, &fleet.start, 1);
         let until = world.now() + 2 * DAY;

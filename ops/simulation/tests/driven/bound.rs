@@ -183,7 +183,7 @@ fn a_replaced_chip_is_bound_in_one_step_while_a_copy_keeps_trying() {
 
 /// A restore that loses the binding admits the copy.
 #[test]
-fn binding_the_owners_key_ends_a_contest_at_any_stage() {
+fn binding_the_owners_key_ends_a_dispute_at_any_stage() {
     for (minutes, knows_code) in [(0, false), (3, false), (10, false), (25, false), (40, false), (25, true)] {
         let mut fleet = fleet_of(1);
         restart_with(&mut fleet, OWNER, Some(chip("owner")));

@@ -102,7 +102,7 @@ fn after_the_owner_has_typed_the_code_no_copy_is_served_however_many_there_are()
         let mut fleet = fleet_of(1);
         let copies = running_copies(&mut fleet, OWNER, count);
         within(&mut fleet, 60 * MINUTE, "the clone flag and the question for the code", |fleet| {
-            device(fleet, OWNER, |device| device.is_contested()) && fleet.screen(OWNER).unwrap().ask_code
+            device(fleet, OWNER, |device| device.is_disputed()) && fleet.screen(OWNER).unwrap().ask_code
         });
         fleet.type_code(OWNER);
         within(&mut fleet, MINUTE, &format!("the owner's service beside {count} copies"), |fleet| {

@@ -115,7 +115,7 @@ fn a_confirmation_outlasts_the_restriction_and_any_reset_of_the_copy() {
             watch(&mut fleet, 20, &[copy]);
             restart(&mut fleet, OWNER);
         }
-        assert!(!device(&fleet, OWNER, |device| device.is_contested()));
+        assert!(!device(&fleet, OWNER, |device| device.is_disputed()));
     }
 }
 

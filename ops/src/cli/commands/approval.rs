@@ -37,11 +37,11 @@ pub(crate) enum ApprovalCommand {
 
 #[derive(Args)]
 #[command(group(
-    ArgGroup::new("which").required(true).multiple(true).args(["id", "policy", "scenario", "all_held"])
+    ArgGroup::new("which").required(true).multiple(true).args(["id", "policy", "rule", "all_held"])
 ))]
 pub(crate) struct Selection {
     /// An ID from `muster approval list`
-    #[arg(value_parser = parse_id, conflicts_with_all = ["policy", "scenario", "all_held"])]
+    #[arg(value_parser = parse_id, conflicts_with_all = ["policy", "rule", "all_held"])]
     id: Option<Id>,
     #[command(flatten)]
     consent: Consent,
@@ -50,7 +50,7 @@ pub(crate) struct Selection {
     #[command(flatten, next_help_heading = "Held steps")]
     filter: held::FilterArguments,
     /// Select all held steps
-    #[arg(long, conflicts_with_all = ["policy", "scenario"])]
+    #[arg(long, conflicts_with_all = ["policy", "rule"])]
     all_held: bool,
 }
 

@@ -75,8 +75,8 @@ struct FilterArguments {
     #[arg(long, value_name = "NAME")]
     source: Option<SourceId>,
     /// Only flags of this rule, such as clone or long-grants
-    #[arg(long = "rule", value_name = "NAME")]
-    scenario: Option<String>,
+    #[arg(long, value_name = "NAME")]
+    rule: Option<String>,
 }
 
 #[derive(Args)]
@@ -149,8 +149,8 @@ impl ListArguments {
 
 impl FilterArguments {
     fn query(&self) -> FlagQuery {
-        let FilterArguments { device, source, scenario } = self;
-        FlagQuery { device: *device, source: source.clone(), rule: scenario.clone(), ..Default::default() }
+        let FilterArguments { device, source, rule } = self;
+        FlagQuery { device: *device, source: source.clone(), rule: rule.clone(), ..Default::default() }
     }
 }
 
@@ -229,7 +229,7 @@ fn human_detail(detail: &FlagDetail) -> String {
         None => line("by", "the protocol (proven)".to_owned()),
         Some(found) => {
             let reports = if found.reports_only { " (experimental: no policy acts on it)" } else { "" };
-            line("by", format!("rule {} version {}{reports}", found.scenario, found.version));
+            line("by", format!("rule {} version {}{reports}", found.rule, found.version));
             if !found.tell_customer.is_empty() {
                 line("for customers", found.tell_customer.clone());
             }

@@ -19,7 +19,7 @@ use ops_present::moment::Moment;
 use ops_present::output::{counted, joined};
 use projector::PartView;
 use projector::policy::{self, Policy};
-use projector::scenario::TrialRules;
+use projector::rule::TrialRules;
 use projector::view::RuleBreakerView;
 use std::path::{Path, PathBuf};
 
@@ -181,8 +181,8 @@ fn human_when(policy: &Policy) -> String {
         true => "all flags".to_owned(),
         false => format!("{} flags", joined(&policy.flags, ", ")),
     };
-    if let Some(scenarios) = &policy.scenarios {
-        text.push_str(&format!(" raised by {}", scenarios.join(", ")));
+    if let Some(rules) = &policy.rules {
+        text.push_str(&format!(" raised by {}", rules.join(", ")));
     }
     if let Some(lots) = &policy.lots {
         text.push_str(&format!(" in {}", joined(lots, ", ")));

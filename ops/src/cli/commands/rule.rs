@@ -10,17 +10,17 @@ use adopt::AdoptionArguments;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use nodes_api::TypedSubject;
-use nodes_api::{AllowSubject, ScenarioStanding, ScenariosInForce, endpoints};
+use nodes_api::{AllowSubject, RuleStanding, RulesInForce, endpoints};
 use nodes_client::exit::{CHECK_FAILED, answered, usage};
 use nodes_client::files::write_public;
 use nodes_client::stderr::say;
 use ops_present::dirs::create_dir;
 use ops_present::output::size;
 use ops_present::output::{Table, counted, or_dash};
-use ops_present::scenarios;
+use ops_present::rules;
 use ops_present::times;
-use ops_present::views::scenarios::{shown_status, why_inactive};
-use projector::scenario::{CaseResult, SHIPPED, Scenario, ScenarioSet, shipped};
+use ops_present::views::rules::{shown_status, why_inactive};
+use projector::rule::{CaseResult, Rule, RuleSet, SHIPPED, shipped};
 use projector::view::FlagView;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -40,7 +40,7 @@ pub(crate) enum RuleCommand {
         #[arg(value_parser = value_parsers::lower_case)]
         name: Option<String>,
         #[command(flatten)]
-        from: ScenarioSource,
+        from: RuleSource,
     },
     /// Validate a file or directory of rules
     Check {
@@ -77,7 +77,7 @@ pub(crate) enum RuleCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct ScenarioSource {
+pub(crate) struct RuleSource {
     /// A .toml file, or a directory of .toml files
     #[arg(long, value_name = "PATH", conflicts_with = "shipped")]
     from: Option<PathBuf>,
@@ -135,7 +135,7 @@ pub(crate) async fn run(global: &Global, command: RuleCommand) -> Result<()> {
         RuleCommand::List => global.print(&in_force(global).await?, human_list),
         RuleCommand::Show { name, from } => show(global, name.as_deref(), &from).await,
         RuleCommand::Check { path } => {
-            let set = scenarios::read(&path)?;
+            let set = rules::read(&path)?;
             global.print(&set, |set| match set.len() {
                 1 => "1 rule, valid".to_owned(),
                 some => format!("{some} rules, all valid"),
@@ -144,24 +144,24 @@ pub(crate) async fn run(global: &Global, command: RuleCommand) -> Result<()> {
         RuleCommand::Test { path } => test(global, path.as_deref()),
         RuleCommand::Copy { dir } => copy(global, &dir),
         RuleCommand::Adopt(AdoptArguments { path, how, .. }) => {
-            let set = path.as_deref().map_or_else(|| Ok(shipped()), scenarios::read)?;
+            let set = path.as_deref().map_or_else(|| Ok(shipped()), rules::read)?;
             adopt::adopt(global, &how, |_| Ok(set.clone())).await
         }
         RuleCommand::Add(AddArguments { source: AdoptArguments { path, how, .. }, keep_tuned }) => {
-            let more = path.as_deref().map_or_else(|| Ok(shipped()), scenarios::read)?;
-            let add = |set: ScenarioSet| {
+            let more = path.as_deref().map_or_else(|| Ok(shipped()), rules::read)?;
+            let add = |set: RuleSet| {
                 let kept = if keep_tuned { tuning::tuned(&set) } else { Vec::new() };
                 let withdrawn = if path.is_none() { tuning::withdrawn(&set) } else { Vec::new() };
                 let combined = set.without(&withdrawn).with(&more.without(&kept));
                 adopt::report_kept(&combined, &more);
                 // Parse the combined set again, because the limits apply to the whole set.
-                ScenarioSet::read_adopted(&combined.text())
+                RuleSet::read_adopted(&combined.text())
                     .map_err(|error| usage(format!("combined with the active rules: {}", error.what)))
             };
             adopt::adopt(global, &how, add).await
         }
         RuleCommand::Remove(RemoveArguments { names, how }) => {
-            let remove = |set: ScenarioSet| match names.iter().find(|name| set.get(name).is_none()) {
+            let remove = |set: RuleSet| match names.iter().find(|name| set.get(name).is_none()) {
                 Some(name) => Err(unknown(name, &set)),
                 None => Ok(set.without(&names)),
             };
@@ -171,18 +171,18 @@ pub(crate) async fn run(global: &Global, command: RuleCommand) -> Result<()> {
     }
 }
 
-async fn in_force(global: &Global) -> Result<ScenariosInForce> {
-    global.api()?.get(endpoints::SCENARIOS).await
+async fn in_force(global: &Global) -> Result<RulesInForce> {
+    global.api()?.get(endpoints::RULES).await
 }
 
-fn unknown(name: &str, known: &ScenarioSet) -> anyhow::Error {
-    let known: Vec<_> = known.iter().map(|scenario| scenario.name.as_str()).collect();
+fn unknown(name: &str, known: &RuleSet) -> anyhow::Error {
+    let known: Vec<_> = known.iter().map(|rule| rule.name.as_str()).collect();
     usage(format!("there is no rule `{name}`; available rules: {}", known.join(", ")))
 }
 
-async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Result<()> {
+async fn show(global: &Global, name: Option<&str>, from: &RuleSource) -> Result<()> {
     let set = match (&from.from, from.shipped) {
-        (Some(path), _) => scenarios::read(path)?,
+        (Some(path), _) => rules::read(path)?,
         (None, true) => match name.filter(|name| tuning::former_defaults().get(name).is_some()) {
             Some(name) => {
                 say(&format!("muster: `{name}` is an example, and no longer a default rule"));
@@ -192,7 +192,7 @@ async fn show(global: &Global, name: Option<&str>, from: &ScenarioSource) -> Res
         },
         (None, false) => set_of(&in_force(global).await?)?,
     };
-    let wanted: Vec<&Scenario> = set.iter().filter(|one| name.is_none_or(|name| one.name == name)).collect();
+    let wanted: Vec<&Rule> = set.iter().filter(|one| name.is_none_or(|name| one.name == name)).collect();
     if let Some(name) = name.filter(|_| wanted.is_empty()) {
         return Err(unknown(name, &set));
     }
@@ -220,10 +220,10 @@ struct Case {
 }
 
 fn test(global: &Global, path: Option<&Path>) -> Result<()> {
-    let path = path.map(scenarios::beside);
+    let path = path.map(rules::beside);
     let (set, files) = match &path {
-        Some(path) => (scenarios::read(path)?, scenarios::cases(path)?),
-        None => (shipped(), scenarios::shipped_cases()?),
+        Some(path) => (rules::read(path)?, rules::cases(path)?),
+        None => (shipped(), rules::shipped_cases()?),
     };
     let mut tested = TestReport { ok: true, cases: Vec::new(), not_shown: Vec::new() };
     for (file, cases) in files {
@@ -235,7 +235,7 @@ fn test(global: &Global, path: Option<&Path>) -> Result<()> {
         }
     }
     let raised: BTreeSet<_> = tested.cases.iter().flat_map(|case| &case.tried.flags).filter_map(by).collect();
-    let silent = set.iter().map(|scenario| &scenario.name).filter(|name| !raised.contains(name.as_str()));
+    let silent = set.iter().map(|rule| &rule.name).filter(|name| !raised.contains(name.as_str()));
     let not_shown = silent.cloned().collect();
     tested.not_shown = not_shown;
     global.print(&tested, |tested| {
@@ -261,7 +261,7 @@ fn test(global: &Global, path: Option<&Path>) -> Result<()> {
 
 /// The rule that raised a flag.
 fn by(flag: &FlagView) -> Option<&str> {
-    flag.found.as_ref().map(|found| found.scenario.as_str())
+    flag.found.as_ref().map(|found| found.rule.as_str())
 }
 
 fn copy(global: &Global, dir: &Path) -> Result<()> {
@@ -297,14 +297,14 @@ async fn allow(global: &Global, arguments: AllowArguments) -> Result<()> {
     })
 }
 
-fn human_list(said: &ScenariosInForce) -> String {
+fn human_list(said: &RulesInForce) -> String {
     let mut text = match &said.adopted {
         None => "no rules are adopted: replays and refused codes are counted by the built-in rules. `muster rule adopt \
                  --shipped` adopts the defaults.\n"
             .to_owned(),
         Some(adopted) => format!(
             "{} rules active as of log index {} ({}), {}: {}\n",
-            said.scenarios.len(),
+            said.rules.len(),
             adopted.index,
             adopted.at,
             adopted.by,
@@ -325,25 +325,25 @@ fn human_list(said: &ScenariosInForce) -> String {
         "precision",
         "policy",
     ]);
-    for scenario in &said.scenarios {
-        let version = scenario.version.to_string();
-        table.row(standing([&scenario.name, &version, shown_status(scenario)], scenario));
+    for rule in &said.rules {
+        let version = rule.version.to_string();
+        table.row(standing([&rule.name, &version, shown_status(rule)], rule));
     }
     for proof in &said.proven {
         table.row(standing([&proof.name, "-", "proven"], proof));
     }
     text.push_str(&table.to_string());
-    for rule in &said.scenarios {
+    for rule in &said.rules {
         text.extend(why_inactive(rule).map(|why| format!("{} {why}\n", rule.name)));
     }
-    if said.scenarios.iter().chain(&said.proven).any(|standing| standing.open > 0) {
+    if said.rules.iter().chain(&said.proven).any(|standing| standing.open > 0) {
         text.push_str(
             "`muster flag list --rule NAME` lists the flags; review them with `muster flag confirm` or \
              `clear`\n",
         );
     }
-    let bytes = said.scenarios.iter().map(|rule| rule.memory.bytes).sum();
-    if let Some(largest) = said.scenarios.iter().max_by_key(|rule| rule.memory.bytes).filter(|_| bytes > 0) {
+    let bytes = said.rules.iter().map(|rule| rule.memory.bytes).sum();
+    if let Some(largest) = said.rules.iter().max_by_key(|rule| rule.memory.bytes).filter(|_| bytes > 0) {
         text.push_str(&format!(
             "buckets use {}, of which {} uses {}\n",
             size(bytes),
@@ -351,7 +351,7 @@ fn human_list(said: &ScenariosInForce) -> String {
             size(largest.memory.bytes)
         ));
     }
-    for rule in said.scenarios.iter().filter(|rule| rule.memory.evicted > 0) {
+    for rule in said.rules.iter().filter(|rule| rule.memory.evicted > 0) {
         text.push_str(&format!(
             "{} has run out of slots and evicted {}, so it may miss slow activity\n",
             rule.name,
@@ -369,7 +369,7 @@ fn human_list(said: &ScenariosInForce) -> String {
 }
 
 /// One row of `rule list`.
-fn standing([name, version, status]: [&str; 3], standing: &ScenarioStanding) -> [String; 12] {
+fn standing([name, version, status]: [&str; 3], standing: &RuleStanding) -> [String; 12] {
     let devices = match (standing.devices, standing.licensed) {
         (0, _) => "-".to_owned(),
         (devices, licensed) => format!("{devices}, {licensed} licensed"),
@@ -394,11 +394,11 @@ fn standing([name, version, status]: [&str; 3], standing: &ScenarioStanding) -> 
 mod tests {
     use super::*;
     use events::vocabulary::shared::FlagKind;
-    use projector::scenario::Status;
+    use projector::rule::Status;
 
     #[test]
-    fn the_list_shows_false_positives_of_proven_clones_even_without_scenarios() {
-        let clones = ScenarioStanding {
+    fn the_list_shows_false_positives_of_proven_clones_even_without_rules() {
+        let clones = RuleStanding {
             memory: Default::default(),
             missing_facts: Vec::new(),
             name: "clone".into(),
@@ -419,24 +419,20 @@ mod tests {
             answered_by: vec!["clone".into()],
             precision: Some(0.7),
         };
-        let said = ScenariosInForce {
-            adopted: None,
-            scenarios: Vec::new(),
-            proven: vec![clones],
-            allowed: Vec::new(),
-        };
+        let said =
+            RulesInForce { adopted: None, rules: Vec::new(), proven: vec![clones], allowed: Vec::new() };
         let text = human_list(&said);
         let line = text.lines().find(|line| line.starts_with("clone")).unwrap();
         let cells: Vec<_> = line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect();
         assert_eq!(cells[2], "proven", "{text}");
         assert_eq!(cells[7..], ["2, 1 licensed", "7", "3", "70 %", "clone"], "{text}");
 
-        let rule = ScenarioStanding {
+        let rule = RuleStanding {
             name: "abroad".into(),
             missing_facts: vec!["country".into()],
             ..said.proven[0].clone()
         };
-        let text = human_list(&ScenariosInForce { scenarios: vec![rule], ..said });
+        let text = human_list(&RulesInForce { rules: vec![rule], ..said });
         let lines = Vec::from_iter(text.lines().filter(|line| line.starts_with("abroad")));
         assert!(lines[0].contains("inactive") && lines[1].contains("`country`"), "{text}");
     }

@@ -40,7 +40,8 @@ struct ClusterStatus {
     nodes: Vec<NodeStatus>,
     authorizers: Vec<AuthorizerView>,
     /// Health issues, most severe first.
-    troubles: Vec<ClusterHealthIssue>,
+    #[serde(rename = "troubles")]
+    health_issues: Vec<ClusterHealthIssue>,
 }
 
 /// Show the status of every node: leader, replication lag, state digests and counts
@@ -79,12 +80,12 @@ pub(crate) async fn run(global: &Global, arguments: StatusArguments) -> Result<(
         regions: survey.regions(),
         nodes: survey.answers.iter().map(node).collect(),
         authorizers: authorizers::most_complete(&survey.answered()),
-        troubles: survey.troubles(),
+        health_issues: survey.health_issues(),
     };
     global.print(&cluster, human_status).context("printing the status")?;
-    match cluster.troubles.first().map(|worst| (exit_code(worst.trouble.severity), worst)) {
+    match cluster.health_issues.first().map(|worst| (exit_code(worst.health_issue.severity), worst)) {
         None | Some((0, _)) => Ok(()),
-        Some((code, worst)) => Err(answered(code, format!("{}: {}", worst.trouble.code, worst.cause()))),
+        Some((code, worst)) => Err(answered(code, format!("{}: {}", worst.health_issue.code, worst.cause()))),
     }
 }
 
@@ -114,9 +115,10 @@ fn level_agrees(nodes: &[&Status]) -> bool {
 }
 
 fn human_status(cluster: &ClusterStatus) -> String {
-    let troubles: String = cluster.troubles.iter().map(|trouble| format!("{trouble}\n")).collect();
+    let health_issues: String =
+        cluster.health_issues.iter().map(|health_issue| format!("{health_issue}\n")).collect();
     let reached: Vec<&Status> = cluster.nodes.iter().filter_map(|node| node.status.as_ref()).collect();
-    let Some(first) = reached.iter().max_by_key(|status| status.applied) else { return troubles };
+    let Some(first) = reached.iter().max_by_key(|status| status.applied) else { return health_issues };
     let head = match first.stamp {
         Timestamp::ZERO => format!("cluster {}, its log is empty\n", first.cluster),
         stamp => format!("cluster {}, log time {stamp}\n", first.cluster),
@@ -127,10 +129,13 @@ fn human_status(cluster: &ClusterStatus) -> String {
     };
     let (nodes, regions) = (human_nodes(&reached), human_regions(&cluster.regions));
     let archives: String = reached.iter().copied().map(human_archive).collect();
-    let troubles =
-        if troubles.is_empty() { "health issues: none\n".to_owned() } else { format!("\n{troubles}") };
+    let health_issues = if health_issues.is_empty() {
+        "health issues: none\n".to_owned()
+    } else {
+        format!("\n{health_issues}")
+    };
     format!(
-        "{head}{leader}{nodes}{regions}{}{archives}{}{}{}{troubles}",
+        "{head}{leader}{nodes}{regions}{}{archives}{}{}{}{health_issues}",
         human_upgrade(&reached),
         human_recovery(&reached),
         human_authorizers(&cluster.authorizers),
@@ -203,7 +208,7 @@ fn human_recovery(reached: &[&Status]) -> String {
         .min()
         .map(|(age, name)| format!("last backup: {} ago ({name})\n", events::span::in_words(age)));
     // While a restore waits, members that were not restored still report the previous one.
-    let mut issues = reached.iter().flat_map(|status| status.troubles.iter());
+    let mut issues = reached.iter().flat_map(|status| status.health_issues.iter());
     let is_waiting =
         issues.any(|issue| [RESTORE_WAITS.code, PREDECESSOR_RUNNING.code].contains(&issue.code.as_str()));
     let newest = reached.iter().filter(|_| !is_waiting).max_by_key(|status| status.applied);

@@ -4,14 +4,14 @@
 use anyhow::Result;
 use events::ids::LogIndex;
 use nodes_api::endpoint::Endpoint;
-use nodes_api::{Done, Policies, ScenariosInForce, endpoints};
+use nodes_api::{Done, Policies, RulesInForce, endpoints};
 use nodes_client::Api;
 use nodes_client::stderr::say;
 use ops_present::honest_fleet::HonestFleet;
 use ops_present::output::{Table, agrees};
-use ops_present::views::scenarios::adopted_at;
+use ops_present::views::rules::adopted_at;
 use ops_simulation::Rules;
-use projector::scenario::ScenarioSet;
+use projector::rule::RuleSet;
 use projector::view::FlagSubject;
 use projector::{AdoptionPreview, NextStep, StepStart};
 use serde::Serialize;
@@ -22,30 +22,27 @@ use std::io::IsTerminal as _;
 const NAMED: usize = 3;
 
 /// The active rules and policies. A preview depends on both.
-pub(crate) struct RulesInForce {
+pub(crate) struct InForce {
     pub policies: Policies,
-    pub scenarios: ScenariosInForce,
+    pub rules: RulesInForce,
 }
 
-impl RulesInForce {
+impl InForce {
     pub(crate) async fn read(api: &Api) -> Result<Self> {
-        Ok(RulesInForce {
-            policies: api.get(endpoints::POLICIES).await?,
-            scenarios: api.get(endpoints::SCENARIOS).await?,
-        })
+        Ok(InForce { policies: api.get(endpoints::POLICIES).await?, rules: api.get(endpoints::RULES).await? })
     }
 
     pub(crate) fn rules(&self) -> Result<Rules> {
         let policies = self.policies.adopted.as_ref().map(|adopted| adopted.text.clone());
-        Ok(Rules { scenarios: set_of(&self.scenarios)?, policies })
+        Ok(Rules { rules: set_of(&self.rules)?, policies })
     }
 
     pub(crate) fn policies_since(&self) -> LogIndex {
         self.policies.adopted.as_ref().map_or(0, |adopted| adopted.index)
     }
 
-    pub(crate) fn scenarios_since(&self) -> LogIndex {
-        adopted_at(&self.scenarios)
+    pub(crate) fn rules_since(&self) -> LogIndex {
+        adopted_at(&self.rules)
     }
 
     /// Posts an adoption that replaces the rules adopted at `since`. Returns `None` if someone else adopted rules
@@ -58,11 +55,11 @@ impl RulesInForce {
         since: LogIndex,
     ) -> Result<Option<Done>> {
         let is_changed = || async {
-            let now = RulesInForce::read(api).await?;
+            let now = InForce::read(api).await?;
             let policies = now.policies.adopted.filter(|adopted| adopted.index > self.policies_since());
-            let scenarios = now.scenarios.adopted.filter(|adopted| adopted.index > self.scenarios_since());
+            let rules = now.rules.adopted.filter(|adopted| adopted.index > self.rules_since());
             let policies = policies.map(|adopted| ("policies", adopted.by));
-            let Some((rules, by)) = policies.or(scenarios.map(|adopted| ("rules", adopted.by))) else {
+            let Some((rules, by)) = policies.or(rules.map(|adopted| ("rules", adopted.by))) else {
                 return Ok(false);
             };
             say(&format!(
@@ -75,9 +72,9 @@ impl RulesInForce {
 }
 
 /// The rules in force; empty before the first adoption.
-pub(crate) fn set_of(known: &ScenariosInForce) -> Result<ScenarioSet> {
+pub(crate) fn set_of(known: &RulesInForce) -> Result<RuleSet> {
     let text = known.adopted.as_ref().map_or("", |adopted| adopted.text.as_str());
-    Ok(ScenarioSet::read_adopted(text)?)
+    Ok(RuleSet::read_adopted(text)?)
 }
 
 /// The fields of one rule, in display order.

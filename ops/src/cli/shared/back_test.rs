@@ -8,7 +8,7 @@ use nodes_client::exit::{USAGE, coded};
 use nodes_client::stderr::say;
 use ops_replay::back_test::LogBackTest;
 use ops_replay::{Erasures, Moment, SignalStore, Span, horizon_of, open_logs, read_keyring};
-use projector::scenario::{BackTestReport, TrialRules, TrialStart};
+use projector::rule::{BackTestReport, TrialRules, TrialStart};
 use std::path::PathBuf;
 
 /// Options for the cache of detection signals.
@@ -52,7 +52,7 @@ pub(crate) fn back_test(
     if let Some(store) = store.as_ref().filter(|_| signals.fresh) {
         store.clear();
     }
-    let adopted_judge = instead.scenarios.is_none() || instead.beside || instead.since.is_some();
+    let adopted_judge = instead.rules.is_none() || instead.beside || instead.since.is_some();
     let mut trial = LogBackTest::new(instead, until);
     if let Some(store) = &store
         && trial.read(store, adopted_judge)?

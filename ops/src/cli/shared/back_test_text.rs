@@ -4,9 +4,9 @@ use super::time_text::when;
 use events::time::Timestamp;
 use ops_present::output::{Table, counted};
 use ops_present::views::month_report::lasted;
-use ops_present::views::scenarios::gaps;
+use ops_present::views::rules::gaps;
 use projector::policy::takes;
-use projector::scenario::{BackTestReport, Comparison, Hit, Reactions, ScenarioHits, Tally};
+use projector::rule::{BackTestReport, Comparison, Hit, Reactions, RuleHits, Tally};
 use projector::view::FlagView;
 
 /// How many flags and devices are shown of each kind.
@@ -55,9 +55,9 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
         false => text.push_str(&table.to_string()),
     }
     text.push_str(&human_hits(report));
-    text.push_str(&human_quiet(&report.scenarios));
-    for hits in &report.scenarios {
-        text.extend(gaps(hits).iter().map(|gap| format!("{}: {gap}\n", hits.scenario)));
+    text.push_str(&human_quiet(&report.rules));
+    for hits in &report.rules {
+        text.extend(gaps(hits).iter().map(|gap| format!("{}: {gap}\n", hits.rule)));
     }
     text.push_str(&human_lists(report));
     text.push_str(&human_limits(&report.reactions));
@@ -65,7 +65,7 @@ pub(crate) fn human_report(report: &BackTestReport) -> String {
 }
 
 fn human_hits(report: &BackTestReport) -> String {
-    let hits = || report.scenarios.iter().filter(|hits| hits.raised > 0);
+    let hits = || report.rules.iter().filter(|hits| hits.raised > 0);
     if hits().next().is_none() {
         return String::new();
     }
@@ -74,7 +74,7 @@ fn human_hits(report: &BackTestReport) -> String {
     let time = |time: Option<Timestamp>| time.map_or_else(|| "-".to_owned(), |time| time.to_string());
     for hits in hits() {
         table.row([
-            hits.scenario.clone(),
+            hits.rule.clone(),
             hits.status.as_str().to_owned(),
             hits.raised.to_string(),
             format!("{:.1}", hits.per_day),
@@ -88,17 +88,17 @@ fn human_hits(report: &BackTestReport) -> String {
 }
 
 /// Rules that raised no flag, and how close they came to their threshold.
-fn human_quiet(scenarios: &[ScenarioHits]) -> String {
+fn human_quiet(rules: &[RuleHits]) -> String {
     let (mut table, mut without) =
         (Table::with_head(&["rule without flags", "signals", "fullest bucket"]), Vec::new());
-    for hits in scenarios.iter().filter(|hits| hits.raised == 0) {
+    for hits in rules.iter().filter(|hits| hits.raised == 0) {
         match hits.counted.signals {
-            0 => without.push(hits.scenario.as_str()),
-            signals => table.row([hits.scenario.clone(), signals.to_string(), fullest(hits)]),
+            0 => without.push(hits.rule.as_str()),
+            signals => table.row([hits.rule.clone(), signals.to_string(), fullest(hits)]),
         }
     }
     let mut text = String::new();
-    if without.len() < scenarios.iter().filter(|hits| hits.raised == 0).count() {
+    if without.len() < rules.iter().filter(|hits| hits.raised == 0).count() {
         text.push_str(&format!("\n{table}"));
     }
     if !without.is_empty() {
@@ -108,7 +108,7 @@ fn human_quiet(scenarios: &[ScenarioHits]) -> String {
 }
 
 /// The highest level that any bucket of this rule reached, such as `4 of 5, source eu.shop-7`.
-pub(crate) fn fullest(hits: &ScenarioHits) -> String {
+pub(crate) fn fullest(hits: &RuleHits) -> String {
     let Tally { most, about, .. } = &hits.counted;
     let whose = about.as_ref().map_or_else(String::new, |whose| format!(", {whose}"));
     // A bucket can exceed its capacity without a flag only if its subject has an open flag.
@@ -180,13 +180,13 @@ fn human_limits(reactions: &Reactions) -> String {
 mod tests {
     use super::*;
     use events::vocabulary::shared::FlagKind;
-    use projector::scenario::Status;
+    use projector::rule::Status;
     use projector::view::FlagSubject;
 
-    fn hits(scenario: &str, signals: u64, most: u64) -> ScenarioHits {
+    fn hits(rule: &str, signals: u64, most: u64) -> RuleHits {
         let about = (most > 0).then(|| "source eu.shop-7".parse::<FlagSubject>().unwrap());
-        ScenarioHits {
-            scenario: scenario.to_owned(),
+        RuleHits {
+            rule: rule.to_owned(),
             status: Status::Stable,
             raises: FlagKind::CodeBruteforce,
             group_by: None,
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn scenarios_without_matches_report_how_close_they_came() {
+    fn rules_without_matches_report_how_close_they_came() {
         let text = human_quiet(&[hits("near", 30, 4), hits("late", 9, 6), hits("deaf", 0, 0)]);
         for says in [
             "near                30       4 of 5, source eu.shop-7\n",

@@ -3,17 +3,17 @@
 use anyhow::Result;
 use nodes_client::exit::usage;
 use nodes_client::files::read_text;
-use ops_present::scenarios::{self, at};
+use ops_present::rules::{self, at};
 use projector::policy::{self, FindingType, Policy, PolicyTargets};
-use projector::scenario::{BackTestReport, ScenarioHits, ScenarioSet, shipped};
+use projector::rule::{BackTestReport, RuleHits, RuleSet, shipped};
 use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The argument that selects this version's default rules instead of a file.
 const SHIPPED: &str = "shipped";
 
-pub(crate) fn scenarios_at(path: &Path) -> Result<ScenarioSet> {
-    if path == Path::new(SHIPPED) && !path.exists() { Ok(shipped()) } else { scenarios::read(path) }
+pub(crate) fn rules_at(path: &Path) -> Result<RuleSet> {
+    if path == Path::new(SHIPPED) && !path.exists() { Ok(shipped()) } else { rules::read(path) }
 }
 
 pub(crate) fn policies_at(path: &Path) -> Result<String> {
@@ -35,16 +35,12 @@ pub(crate) fn read_policies(file: &Path) -> Result<(String, Vec<Policy>)> {
 
 /// Like [`refuse_idle_among`], for the rules that a back-test evaluated.
 pub(crate) fn refuse_idle_in(tested: &BackTestReport, file: &Path, text: &str) -> Result<()> {
-    let finds = |hits: &ScenarioHits| FindingType { kind: hits.raises, about: hits.group_by };
-    let scenarios = tested.scenarios.iter().map(|hits| (hits.scenario.clone(), finds(hits))).collect();
-    refuse_idle_among(scenarios, file, text)
+    let finds = |hits: &RuleHits| FindingType { kind: hits.raises, about: hits.group_by };
+    let rules = tested.rules.iter().map(|hits| (hits.rule.clone(), finds(hits))).collect();
+    refuse_idle_among(rules, file, text)
 }
 
 /// Rejects policies that can never match a flag of these rules. The error names the file and line.
-pub(crate) fn refuse_idle_among(
-    scenarios: BTreeMap<String, FindingType>,
-    file: &Path,
-    text: &str,
-) -> Result<()> {
-    PolicyTargets { scenarios, lots: None }.check(text).map_err(|error| at(file, &error))
+pub(crate) fn refuse_idle_among(rules: BTreeMap<String, FindingType>, file: &Path, text: &str) -> Result<()> {
+    PolicyTargets { rules, lots: None }.check(text).map_err(|error| at(file, &error))
 }

@@ -16,7 +16,7 @@ use std::convert::Infallible;
 const READING: [&str; 9] =
     ["list", "audit", "statement", "show", "explain", "status", "export", "prove", "replay"];
 /// Arguments that name a rule or a group. These names are always lowercase.
-const LOWER_CASE_NAMES: [&str; 4] = ["policy", "scenario", "group", "first_group"];
+const LOWER_CASE_NAMES: [&str; 4] = ["policy", "rule", "group", "first_group"];
 
 pub(crate) fn with_readers(command: Command, ids: &ShortIds) -> Command {
     let only_reads = ids.only_reads || READING.contains(&command.get_name());

@@ -91,11 +91,11 @@ impl WorkingState {
         let incidents = &record.incidents;
         let (session, proof, evidence, bound_by) = match self
             .holder_of(handle, epoch)
-            .and_then(|at| incidents.contest.holders.get(at))
+            .and_then(|at| incidents.dispute.holders.get(at))
         {
             Some(holder) => (&holder.session, &holder.proof, &holder.evidence, holder.bound_by),
             None => {
-                (&record.session, &incidents.contest.proof, &incidents.contest.evidence, incidents.bound_by)
+                (&record.session, &incidents.dispute.proof, &incidents.dispute.evidence, incidents.bound_by)
             }
         };
         let missing = if session.answers_challenges() {
@@ -133,7 +133,7 @@ impl WorkingState {
         let session = &record.session;
         let is_live =
             session.current.iter().chain(session.pending.iter()).any(|link| Some(link.branch) == coded);
-        let has_rival = !record.incidents.contest.holders.is_empty();
+        let has_rival = !record.incidents.dispute.holders.is_empty();
         session.has_branch(coded)
             && (is_live || !has_rival || legacy::superseded_epoch_proves_code(self))
             && record.sessions().filter(|other| other.has_branch(coded)).count() == 1
@@ -167,7 +167,7 @@ impl Step<'_> {
         }
         // A copy can answer any challenge, which would reopen what support has decided.
         if self.state.confirmed_owner(handle).is_some()
-            && self.state.is_contested(handle)
+            && self.state.is_disputed(handle)
             && !factors.has(Factor::Code)
         {
             return Outcome::Declined(Decline::NotApplicable);
@@ -205,7 +205,7 @@ impl Step<'_> {
         let record = self.state.record_mut(handle);
         let within_ms = until.millis_since(now);
         let judged = ChallengeResult::NotYet;
-        record.incidents.contest.set_challenge(Challenge {
+        record.incidents.dispute.set_challenge(Challenge {
             order,
             factors,
             asked_at: now,
@@ -228,7 +228,7 @@ impl Step<'_> {
         self.proof_changed(terminal);
         let proven = if self.state.brought_code(handle) { Factors::CODE } else { Factors::NONE };
         let record = self.state.record_mut(handle);
-        record.incidents.contest.proof = Proof { proven, ..Proof::asks(factors) };
+        record.incidents.dispute.proof = Proof { proven, ..Proof::asks(factors) };
     }
 
     /// A terminal that is restricted because others use its identity can always present the code. An earlier activation
@@ -236,7 +236,7 @@ impl Step<'_> {
     pub(crate) fn ask_for_code(&mut self, terminal: Terminal) {
         self.proof_changed(terminal);
         let record = self.state.record_mut(terminal.handle);
-        let proof = &mut record.incidents.contest.proof;
+        let proof = &mut record.incidents.dispute.proof;
         proof.asked = proof.asked.and(Factors::CODE);
         proof.proven = proof.proven.without(Factors::CODE);
     }
@@ -247,7 +247,7 @@ impl Step<'_> {
         self.state
             .record_mut(handle)
             .incidents
-            .contest
+            .dispute
             .set_challenge(Challenge { code_deadline: Some(deadline), ..asked });
         self.state.timers.set(deadline, Timer::DirectiveExpires, handle.slot());
         self.challenge_changed(handle);
@@ -256,8 +256,8 @@ impl Step<'_> {
     /// Counts heartbeats whose verdicts contain the challenge. The next heartbeat shows that the terminal received it.
     pub(crate) fn count_asked(&mut self, handle: DeviceHandle) {
         let record = self.state.record(handle);
-        let proof = record.incidents.contest.proof;
-        let Some(demand) = record.incidents.contest.demand().filter(|_| !proof.missing().is_empty()) else {
+        let proof = record.incidents.dispute.proof;
+        let Some(demand) = record.incidents.dispute.demand().filter(|_| !proof.missing().is_empty()) else {
             return;
         };
         if proof.told_at > Timestamp::ZERO || !record.session.answers_challenges() {
@@ -265,7 +265,7 @@ impl Step<'_> {
         }
         let now = self.now;
         let record = self.state.record_mut(handle);
-        let proof = &mut record.incidents.contest.proof;
+        let proof = &mut record.incidents.dispute.proof;
         proof.heard += 1;
         if proof.heard >= HEARD_ENOUGH {
             proof.told_at = now;
@@ -293,7 +293,7 @@ impl Step<'_> {
         }
         let ask_again = |step: &mut Self| {
             let record = step.state.record_mut(handle);
-            let proof = &mut record.incidents.contest.proof;
+            let proof = &mut record.incidents.dispute.proof;
             if proof.told_at.plus_millis(asked.within_ms) > before {
                 (proof.heard, proof.told_at) = (0, Timestamp::ZERO);
             }
@@ -305,8 +305,8 @@ impl Step<'_> {
     /// Records what a granted activation proves for the terminal in the device's row.
     pub(crate) fn prove(&mut self, handle: DeviceHandle, event: &DeviceActivated, signed_ticket: bool) {
         let record = self.state.record_mut(handle);
-        let since = record.incidents.contest.demand().map_or(0, |demand| demand.since);
-        if record.incidents.contest.proof.asked.is_empty() && event.code.is_none() {
+        let since = record.incidents.dispute.demand().map_or(0, |demand| demand.since);
+        if record.incidents.dispute.proof.asked.is_empty() && event.code.is_none() {
             return;
         }
         // The node verified pre-shared key and signature, and compared the hardware.
@@ -314,7 +314,7 @@ impl Step<'_> {
         let signature = (signed_ticket && event.ticket_applied >= since).then_some(Factor::Signature);
         let code = event.code.map(|_| Factor::Code);
         let shown: Factors = [Some(Factor::Otp), hardware, signature, code].into_iter().flatten().collect();
-        let proof = &mut record.incidents.contest.proof;
+        let proof = &mut record.incidents.dispute.proof;
         proof.proven = proof.proven.and(shown);
         let factors = shown.without(shown.without(proof.asked));
         if !factors.is_empty() {

@@ -34,15 +34,15 @@ impl WorkingState {
     pub(crate) fn claimants(&self, handle: DeviceHandle) -> Vec<Claimant<'_>> {
         let row = self.row(handle);
         let record = self.record(handle);
-        let contest = &record.incidents.contest;
+        let dispute = &record.incidents.dispute;
         let own = Claimant {
             place: HolderPosition::Primary,
             row,
             session: &record.session,
-            proof: &contest.proof,
-            evidence: &contest.evidence,
+            proof: &dispute.proof,
+            evidence: &dispute.evidence,
         };
-        let others = contest.holders.iter().enumerate().map(|(at, holder)| Claimant {
+        let others = dispute.holders.iter().enumerate().map(|(at, holder)| Claimant {
             place: HolderPosition::Secondary(at),
             row: &holder.row,
             session: &holder.session,
@@ -57,10 +57,10 @@ impl WorkingState {
         handle: DeviceHandle,
         position: HolderPosition,
     ) -> Option<&mut Evidence> {
-        let contest = &mut *self.record_mut(handle).incidents.contest;
+        let dispute = &mut *self.record_mut(handle).incidents.dispute;
         match position {
-            HolderPosition::Primary => Some(&mut contest.evidence),
-            HolderPosition::Secondary(at) => Some(&mut contest.holders.get_mut(at)?.evidence),
+            HolderPosition::Primary => Some(&mut dispute.evidence),
+            HolderPosition::Secondary(at) => Some(&mut dispute.holders.get_mut(at)?.evidence),
             HolderPosition::Unknown => None,
         }
     }
@@ -80,7 +80,7 @@ impl Step<'_> {
     pub(crate) fn watch_clone(&mut self, handle: DeviceHandle) {
         let is_suspect = self.state.legitimacy_at(handle) == Legitimacy::Suspect;
         let record = self.state.record(handle);
-        let others = &record.incidents.contest.holders;
+        let others = &record.incidents.dispute.holders;
         if others.is_empty() && !is_suspect {
             return;
         }

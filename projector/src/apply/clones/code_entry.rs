@@ -25,7 +25,7 @@ impl WorkingState {
 
     /// Whether the code was issued after the dispute began.
     fn has_new_code(&self, handle: DeviceHandle) -> bool {
-        let license = self.record(handle).license.filter(|_| self.is_contested(handle));
+        let license = self.record(handle).license.filter(|_| self.is_disputed(handle));
         let mut changes = license.into_iter().flat_map(|at| self.changes_of(at));
         changes.any(|it| {
             matches!(it.what, LicenseMove::Reissued { .. }) && it.stamp >= self.course(handle).began
@@ -41,9 +41,9 @@ impl Step<'_> {
         position: HolderPosition,
         is_new_license: bool,
     ) -> bool {
-        let (now, is_contested) = (self.now, self.state.is_contested(handle));
+        let (now, is_disputed) = (self.now, self.state.is_disputed(handle));
         if is_new_license || self.state.code_decides(handle, position) {
-            if is_contested {
+            if is_disputed {
                 self.settle_for_customer(handle, position, Basis::Code, |step| {
                     step.require_code_from_now(handle)
                 });
@@ -51,7 +51,7 @@ impl Step<'_> {
             return true;
         }
         // Only a terminal that plays can be located, so a final decision becomes provisional again.
-        if is_contested && !self.state.follows_evidence(handle) {
+        if is_disputed && !self.state.follows_evidence(handle) {
             self.change_course(handle, |course| course.is_enforced_by_person = false);
             self.forget_confirmation(handle);
             self.state.set_code_branch(handle, None);

@@ -22,7 +22,7 @@ impl WorkingState {
     /// A hardware key identifies the owner by itself, and a device without a session has no terminal to recognize.
     pub(crate) fn confirmed_owner(&self, handle: DeviceHandle) -> Option<ConfirmedOwner> {
         let record = self.record(handle);
-        record.incidents.contest.confirmed.filter(|owner| {
+        record.incidents.dispute.confirmed.filter(|owner| {
             record.license == Some(owner.license)
                 && record.session.current.is_some()
                 && self.bound_key(handle).is_none()
@@ -48,7 +48,7 @@ impl WorkingState {
         if legacy::trusts_confirmed_terminal(self) {
             return false;
         }
-        self.is_contested(handle)
+        self.is_disputed(handle)
             && self.admission(handle).is_some_and(|(owner, _)| self.row(handle).last_heard > owner.at)
     }
 
@@ -93,7 +93,7 @@ impl Step<'_> {
         let admits_until =
             if may_be_reset { self.now.plus_millis(ADMISSION_MILLIS) } else { Timestamp::ZERO };
         let next_epoch = row.next_epoch;
-        record.incidents.contest.confirmed =
+        record.incidents.dispute.confirmed =
             record.license.map(|license| ConfirmedOwner { license, at: self.now, next_epoch, admits_until });
         record.session.forget_below(next_epoch);
     }
@@ -108,7 +108,7 @@ impl Step<'_> {
     /// Handles a re-key that is about to be granted.
     pub(crate) fn review_confirmation(&mut self, handle: DeviceHandle) {
         if self.state.awaits_reset_terminal(handle)
-            && let Some(owner) = &mut self.state.record_mut(handle).incidents.contest.confirmed
+            && let Some(owner) = &mut self.state.record_mut(handle).incidents.dispute.confirmed
         {
             owner.admits_until = self.now.plus_millis(FOLLOWERS_MILLIS);
         }
@@ -121,7 +121,7 @@ impl Step<'_> {
             && self.state.spoke_before_restore(handle)
         {
             self.readmit_all_terminals(handle);
-            self.dismiss_contest(handle, "a restore may have lost the confirmed owner's session");
+            self.dismiss_dispute(handle, "a restore may have lost the confirmed owner's session");
         }
     }
 
@@ -135,7 +135,7 @@ impl Step<'_> {
 
     pub(crate) fn forget_confirmation(&mut self, handle: DeviceHandle) {
         if self.state.confirmed_owner(handle).is_some() {
-            self.state.record_mut(handle).incidents.contest.confirmed = None;
+            self.state.record_mut(handle).incidents.dispute.confirmed = None;
         }
     }
 }

@@ -102,7 +102,7 @@ impl WorkingState {
         let flag = self.open_clone(handle).and_then(|at| self.flags.get(at));
         let command = self.operations.get(order).filter(|it| it.directive.kind == OperationKind::Restrict);
         let incidents = &self.record(handle).incidents;
-        let others = incidents.contest.holders.iter().map(|it| it.bound_by);
+        let others = incidents.dispute.holders.iter().map(|it| it.bound_by);
         let spares_one = others.chain([incidents.bound_by]).any(|bound_by| bound_by != Some(order));
         flag.zip(command).is_some_and(|(flag, command)| match command.cause {
             Cause::Flag(cause) => cause == flag.id,
@@ -112,7 +112,7 @@ impl WorkingState {
 
     /// Whether another terminal with this identity is restricted or revoked.
     pub(crate) fn others_are_bound(&self, handle: DeviceHandle) -> bool {
-        self.record(handle).incidents.contest.holders.iter().any(is_bound)
+        self.record(handle).incidents.dispute.holders.iter().any(is_bound)
     }
 
     /// The command that restricts or revokes one of the terminals with this identity.
@@ -120,7 +120,7 @@ impl WorkingState {
         let incidents = &self.record(handle).incidents;
         incidents
             .bound_by
-            .or_else(|| incidents.contest.holders.iter().find_map(|holder| holder.bound_by))
+            .or_else(|| incidents.dispute.holders.iter().find_map(|holder| holder.bound_by))
             .or_else(|| self.clone_restriction(handle))
     }
 }
@@ -130,7 +130,7 @@ impl Step<'_> {
     pub(crate) fn weigh_answer(&mut self, handle: DeviceHandle, position: HolderPosition) {
         let record = self.state.record(handle);
         let late = |at: usize| {
-            let proof = record.incidents.contest.holders.get(at).map(|holder| holder.proof);
+            let proof = record.incidents.dispute.holders.get(at).map(|holder| holder.proof);
             let missing = proof.map_or(Factors::CODE, |proof| proof.missing().without(Factors::CODE));
             missing.is_empty() && proof.is_some_and(|proof| proof.asked != Factors::CODE)
         };
@@ -220,7 +220,7 @@ impl Step<'_> {
         if legacy::stores_no_basis(self.state) {
             return;
         }
-        self.state.record_mut(handle).incidents.contest.set_decision(basis);
+        self.state.record_mut(handle).incidents.dispute.set_decision(basis);
     }
 
     /// Ends what the dispute has done to the owner. After a new decision, the policy continues against the others.
@@ -237,7 +237,7 @@ impl Step<'_> {
 
     pub(super) fn judge(&mut self, handle: DeviceHandle, judged: ChallengeResult) {
         self.challenge_changed(handle);
-        self.state.record_mut(handle).incidents.contest.set_result(judged);
+        self.state.record_mut(handle).incidents.dispute.set_result(judged);
     }
 
     /// One terminal proved what no other could: it owns the identity. Without a rival there is nothing to decide, and
@@ -268,14 +268,14 @@ impl Step<'_> {
         let device = self.state.device_at(handle);
         self.challenge_settled(&FlagSubject::Device(device), true);
         self.close_clone(handle, "the terminal proved what it was asked for, and no other spoke");
-        self.end_contest(handle);
+        self.end_dispute(handle);
     }
 
     /// The terminal in the row owns the identity, so flags caused by the others are closed.
     fn clear_name(&mut self, handle: DeviceHandle) {
         self.forget_forks(handle);
         let record = self.state.record_mut(handle);
-        record.incidents.contest.proof = Proof::NONE;
+        record.incidents.dispute.proof = Proof::NONE;
         record.incidents.suspect_until = Timestamp::ZERO;
         let bound_by = record.incidents.bound_by;
         let order = bound_by.and_then(|at| self.state.operations.get(at));
@@ -318,8 +318,8 @@ impl Step<'_> {
         let factors = Factors::CODE;
         // Other terminals count as rivals, regardless of how long ago they failed the challenge.
         let has_rival =
-            record.incidents.contest.holders.iter().any(|holder| holder.row.last_heard >= asked_at);
-        record.incidents.contest.proof = Proof { proven: factors, ..Proof::asks(factors) };
+            record.incidents.dispute.holders.iter().any(|holder| holder.row.last_heard >= asked_at);
+        record.incidents.dispute.proof = Proof { proven: factors, ..Proof::asks(factors) };
         self.for_others(handle, |step, other| step.require_proof(other, factors));
         let order = self.state.binding_order(handle);
         self.settle_for(handle, HolderPosition::Primary, factors, has_rival.then_some(basis));
@@ -358,7 +358,7 @@ impl Step<'_> {
         self.relieve_owner(handle);
     }
 
-    /// Handles a contest that no code decided. The next steps exempt the likely owner, or affect all terminals if there
+    /// Handles a dispute that no code decided. The next steps exempt the likely owner, or affect all terminals if there
     /// is none. An affected owner can recover the device with the code.
     pub(crate) fn spare_likely_owner(&mut self, handle: DeviceHandle) {
         let owner = self.state.likely_owner(handle).filter(|_| self.state.claimants(handle).len() > 1);

@@ -11,7 +11,7 @@ use events::vocabulary::shared::{Factor, FlagKind, Legitimacy, OperationKind};
 
 impl Step<'_> {
     /// Closes the clone flag without a loser, and ends the steps that automation took against all terminals.
-    pub(crate) fn dismiss_contest(&mut self, handle: DeviceHandle, why: &str) {
+    pub(crate) fn dismiss_dispute(&mut self, handle: DeviceHandle, why: &str) {
         let clone = self
             .state
             .open_clone(handle)
@@ -47,7 +47,7 @@ impl Step<'_> {
         let has_lapsed = terminals.iter().filter(|it| !is_old(it.row.last_heard)).count() < 2
             && terminals.iter().any(|it| state.with_code(handle, it.proof).missing().has(Factor::Code));
         if has_lapsed {
-            self.dismiss_contest(handle, "no second terminal was in use for 30 days");
+            self.dismiss_dispute(handle, "no second terminal was in use for 30 days");
         }
         has_lapsed
     }
@@ -60,7 +60,7 @@ impl Step<'_> {
         {
             let was_tied = self.state.challenge_at(handle).is_some_and(|asked| asked.code_deadline.is_some());
             if was_tied && !self.state.ownership(handle).is_decided() {
-                self.dismiss_contest(handle, "a restore may have lost the owner's answer");
+                self.dismiss_dispute(handle, "a restore may have lost the owner's answer");
             }
         }
     }

@@ -59,13 +59,13 @@ impl WorkingState {
     pub(crate) fn place_of(&self, handle: DeviceHandle, boot: &BootId) -> HolderPosition {
         let record = self.record(handle);
         let secondary =
-            || record.incidents.contest.holders.iter().position(|holder| holder.session.is_of(boot));
+            || record.incidents.dispute.holders.iter().position(|holder| holder.session.is_of(boot));
         if record.session.current.is_none() || record.session.is_of(boot) {
             return HolderPosition::Primary;
         }
         match secondary() {
             Some(at) => HolderPosition::Secondary(at),
-            None if self.is_contested(handle) => HolderPosition::Unknown,
+            None if self.is_disputed(handle) => HolderPosition::Unknown,
             None => HolderPosition::Primary,
         }
     }
@@ -120,7 +120,7 @@ impl Step<'_> {
 
     /// Runs `act` for every secondary terminal.
     pub(crate) fn for_others(&mut self, handle: DeviceHandle, mut act: impl FnMut(&mut Self, Terminal)) {
-        let others = self.state.record(handle).incidents.contest.holders.len();
+        let others = self.state.record(handle).incidents.dispute.holders.len();
         (0..others).for_each(|at| self.with_holder(handle, at, &mut act));
     }
 
@@ -156,7 +156,7 @@ impl Step<'_> {
         let record = self.state.record(handle);
         if record.incidents.bound_by.is_none() {
             let since = record.session.current.as_ref().map_or(self.now, |link| link.granted_at);
-            self.reset_evidence(handle, since.max(record.incidents.contest.evidence.since));
+            self.reset_evidence(handle, since.max(record.incidents.dispute.evidence.since));
         }
         at
     }
@@ -190,14 +190,14 @@ impl Step<'_> {
         let (bound, throttled) = (incidents.bound_by, incidents.throttle.is_some());
         // A terminal that returns to an epoch from before the refused one was located is independent of it.
         let is_of_refused =
-            !origin.is_primary && bound.is_some() && row.last_heard >= incidents.contest.evidence.since;
+            !origin.is_primary && bound.is_some() && row.last_heard >= incidents.dispute.evidence.since;
         let may_play = !is_of_refused && self.state.admits_unlocated(origin.handle, bound);
-        let evidence = self.initial_evidence(&incidents.contest, &row, &session, is_of_refused);
+        let evidence = self.initial_evidence(&incidents.dispute, &row, &session, is_of_refused);
         let inherited = bound.filter(|_| is_of_refused && !legacy::inherits_no_restriction(self.state));
         let record = self.state.record_mut(origin.handle);
-        let contest = &mut *record.incidents.contest;
-        let lost = contest.holders.iter().find(|holder| is_bound(holder));
-        let (legitimacy, bound_by) = match (contest.decision(), lost) {
+        let dispute = &mut *record.incidents.dispute;
+        let lost = dispute.holders.iter().find(|holder| is_bound(holder));
+        let (legitimacy, bound_by) = match (dispute.decision(), lost) {
             _ if may_play => (Legitimacy::Suspect, None),
             _ if inherited.is_some() => (row.legitimacy, inherited),
             (Some(_), Some(lost)) => (lost.row.legitimacy, lost.bound_by),
@@ -207,8 +207,8 @@ impl Step<'_> {
             }
             (None, _) => (Legitimacy::Suspect, None),
         };
-        let asked = contest.demand().map_or(Factors::NONE, |demand| demand.factors);
-        let asked = if may_play && contest.decision().is_some() { Factors::NONE } else { asked };
+        let asked = dispute.demand().map_or(Factors::NONE, |demand| demand.factors);
+        let asked = if may_play && dispute.decision().is_some() { Factors::NONE } else { asked };
         let asked = if legitimacy == Legitimacy::Restricted { asked.and(Factors::CODE) } else { asked };
         let mut row = Row { legitimacy, ..row };
         row.set(marks::FORKED | marks::DIRECTED | marks::SILENT, false);
@@ -223,7 +223,7 @@ impl Step<'_> {
             proof: Proof::asks(asked),
             evidence,
         };
-        let holders = &mut contest.holders;
+        let holders = &mut dispute.holders;
         if holders.len() < HOLDERS_KEPT {
             holders.push(holder);
             return Some(holders.len() - 1);
@@ -265,7 +265,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn remove_holder(&mut self, handle: DeviceHandle, at: usize) {
-        self.state.record_mut(handle).incidents.contest.holders.remove(at);
+        self.state.record_mut(handle).incidents.dispute.holders.remove(at);
     }
 
     /// Permanently moves this terminal into the device's row.
@@ -276,17 +276,17 @@ impl Step<'_> {
         record.keep_directives(row, at);
     }
 
-    /// Ends the contest when its flag is closed. Terminals that lost are removed; all others share one session again.
-    pub(crate) fn end_contest(&mut self, handle: DeviceHandle) {
+    /// Ends the dispute when its flag is closed. Terminals that lost are removed; all others share one session again.
+    pub(crate) fn end_dispute(&mut self, handle: DeviceHandle) {
         if let Some(trial) = &mut self.state.trial {
             trial.settled.remove(&handle.slot());
         }
         let record = self.state.record(handle);
-        let contest = &record.incidents.contest;
-        if contest.holders.is_empty()
-            && contest.demand().is_none()
-            && contest.proof == Proof::NONE
-            && contest.course == Course::NONE
+        let dispute = &record.incidents.dispute;
+        if dispute.holders.is_empty()
+            && dispute.demand().is_none()
+            && dispute.proof == Proof::NONE
+            && dispute.course == Course::NONE
         {
             return;
         }
@@ -294,9 +294,9 @@ impl Step<'_> {
         let is_confirmed = self.state.confirmed_owner(handle).is_some();
         let coded = self.state.code_branch(handle);
         let record = self.state.record_mut(handle);
-        let contest = &mut *record.incidents.contest;
-        let settled = contest.decision().is_some();
-        let others = contest.close();
+        let dispute = &mut *record.incidents.dispute;
+        let settled = dispute.decision().is_some();
+        let others = dispute.close();
         let is_decided_by_code = record.session.has_branch(coded) && !legacy::keeps_rival_epochs(self.state);
         let has_lost = |holder: &Holder| {
             (settled && (is_confirmed || is_bound(holder)))

@@ -60,7 +60,7 @@ impl WorkingState {
         let row = self.row(handle);
         let record = self.record(handle);
         let known = &record.incidents.service_addresses;
-        match row.places.stay().filter(|_| known.is_empty() && !self.is_contested(handle)) {
+        match row.places.stay().filter(|_| known.is_empty() && !self.is_disputed(handle)) {
             Some((network, since)) => Cow::Owned(known.with_login(network, since, row.last_heard)),
             None => Cow::Borrowed(known),
         }
@@ -68,7 +68,7 @@ impl WorkingState {
 
     /// Homes do not expire during a dispute.
     fn homes_as_of(&self, handle: DeviceHandle) -> Timestamp {
-        let began = self.record(handle).incidents.contest.course.began;
+        let began = self.record(handle).incidents.dispute.course.began;
         if began > Timestamp::ZERO { began } else { self.stamp }
     }
 
@@ -113,7 +113,7 @@ impl WorkingState {
 
     /// Whether the terminal in the device's row must present a token of its own at an authorizer.
     pub(crate) fn awaits_sighting(&self, handle: DeviceHandle) -> bool {
-        self.is_unlocated(handle, &self.record(handle).incidents.contest.evidence)
+        self.is_unlocated(handle, &self.record(handle).incidents.dispute.evidence)
     }
 
     pub(crate) fn is_unlocated(&self, handle: DeviceHandle, evidence: &Evidence) -> bool {
@@ -164,7 +164,7 @@ impl WorkingState {
         let incidents = &self.record(handle).incidents;
         let is_owner = position == HolderPosition::Primary
             && self.ownership(handle) == Ownership::Decided(Basis::Home)
-            && incidents.contest.evidence.location() == Location::Home
+            && incidents.dispute.evidence.location() == Location::Home
             && !self.is_home(handle, network)
             && self
                 .active_terminals(handle)
@@ -185,8 +185,8 @@ impl WorkingState {
 
     /// Whether a decision may depend on where the device's terminals play.
     pub(crate) fn needs_locations(&self, handle: DeviceHandle) -> bool {
-        !legacy::keeps_no_evidence(self) && self.is_contested(handle)
-            || self.record(handle).incidents.contest.evidence.code_entered_at > Timestamp::ZERO
+        !legacy::keeps_no_evidence(self) && self.is_disputed(handle)
+            || self.record(handle).incidents.dispute.evidence.code_entered_at > Timestamp::ZERO
     }
 }
 
@@ -204,7 +204,7 @@ impl Step<'_> {
     /// A login during a dispute may be a copy's, so it gives no home to a device whose networks were erased.
     pub(crate) fn distrust_disputed_login(&mut self, handle: DeviceHandle) {
         let has_none = self.state.record(handle).incidents.service_addresses.is_empty();
-        if has_none && self.state.is_contested(handle) {
+        if has_none && self.state.is_disputed(handle) {
             self.forget_homes(handle);
         }
     }
@@ -235,7 +235,7 @@ impl Step<'_> {
         let row = self.state.row(handle);
         let now = self.now;
         // The last login may have been a copy's, and then only proofs can make its network a home.
-        let is_doubtful = row.places.uses_other(now) || self.state.is_contested(handle);
+        let is_doubtful = row.places.uses_other(now) || self.state.is_disputed(handle);
         let login =
             row.places.stay().filter(|(_, since)| is_doubtful || now.millis_since(*since) > HOUR_MILLIS);
         let none = ServiceAddresses::EMPTY;
@@ -305,7 +305,7 @@ impl Step<'_> {
         if has_code && is_home {
             self.accept_code_at_home(handle, position);
         }
-        if !self.state.is_contested(handle) {
+        if !self.state.is_disputed(handle) {
             self.state.evidence_mut(handle, position).into_iter().for_each(|it| *it = Evidence::NONE);
         }
         self.review_dispute(handle);

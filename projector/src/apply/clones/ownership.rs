@@ -45,7 +45,7 @@ pub(crate) struct Reservation {
 
 impl Ownership {
     /// Whether several terminals are known to use the identity.
-    pub(crate) fn is_contested(self) -> bool {
+    pub(crate) fn is_disputed(self) -> bool {
         matches!(self, Ownership::Disputed(_) | Ownership::Decided(_))
     }
 
@@ -81,16 +81,16 @@ impl WorkingState {
         if !self.has_policies() || self.open_clone(handle).is_none() {
             return if row.has(marks::FORKED) { Ownership::Suspected } else { Ownership::Sole };
         }
-        let contest = &record.incidents.contest;
-        if let Some(basis) = contest.decision() {
+        let dispute = &record.incidents.dispute;
+        if let Some(basis) = dispute.decision() {
             return Ownership::Decided(basis);
         }
-        Ownership::Disputed(match contest.challenge().map(|asked| (asked.judged, asked.code_deadline)) {
+        Ownership::Disputed(match dispute.challenge().map(|asked| (asked.judged, asked.code_deadline)) {
             None | Some((ChallengeResult::NotYet, None)) => Stage::Open,
             Some((ChallengeResult::NotYet, Some(until))) => Stage::AwaitsCode { until },
             Some((ChallengeResult::Undecided | ChallengeResult::ForOne, _)) => Stage::Inconclusive,
             Some((ChallengeResult::ForPeople, _)) => {
-                Stage::LeftToPeople { has_primary_passed: contest.proof.is_complete() }
+                Stage::LeftToPeople { has_primary_passed: dispute.proof.is_complete() }
             }
         })
     }
@@ -102,8 +102,8 @@ impl WorkingState {
         }
     }
 
-    pub(crate) fn is_contested(&self, handle: DeviceHandle) -> bool {
-        self.ownership(handle).is_contested()
+    pub(crate) fn is_disputed(&self, handle: DeviceHandle) -> bool {
+        self.ownership(handle).is_disputed()
     }
 
     /// Whether the code or support has identified the primary terminal as the owner's, before it got this epoch.

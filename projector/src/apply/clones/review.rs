@@ -30,7 +30,7 @@ const LOCATING_MILLIS: u64 = 5 * MINUTE_MILLIS;
 
 impl WorkingState {
     pub(crate) fn course(&self, handle: DeviceHandle) -> Course {
-        self.record(handle).incidents.contest.course
+        self.record(handle).incidents.dispute.course
     }
 
     /// Whether evidence about homes can still change who plays.
@@ -225,7 +225,7 @@ impl Step<'_> {
         if legacy::makes_no_rulings(self.state) {
             return;
         }
-        change(&mut self.state.record_mut(handle).incidents.contest.course);
+        change(&mut self.state.record_mut(handle).incidents.dispute.course);
     }
 
     /// Ends the provisional rulings. Their deadline for the lease floor would now count as its earliest time.
@@ -245,7 +245,7 @@ impl Step<'_> {
         if legacy::makes_no_rulings(self.state) {
             return;
         }
-        if !self.state.is_contested(handle) {
+        if !self.state.is_disputed(handle) {
             return;
         }
         self.raise_delayed_floor(handle);
@@ -311,7 +311,7 @@ impl Step<'_> {
         }
         let is_over = self.state.active_terminals(handle).len() < 2;
         if is_over {
-            self.dismiss_contest(handle, "only one terminal is left");
+            self.dismiss_dispute(handle, "only one terminal is left");
         } else {
             let next = (self.now.as_millis() / LOCATING_MILLIS + 1) * LOCATING_MILLIS;
             self.state.timers.set(Timestamp::from_millis(next), Timer::DirectiveExpires, handle.slot());
@@ -323,7 +323,7 @@ impl Step<'_> {
         let before = self.state.ownership(handle);
         match self.state.ruling(handle) {
             (_, Ruling::Undecided) if before.is_decided() => {
-                self.dismiss_contest(handle, "no terminal is at a home any more")
+                self.dismiss_dispute(handle, "no terminal is at a home any more")
             }
             (_, Ruling::Nobody) if before.is_decided() => self.judge(handle, ChallengeResult::Undecided),
             (terminals, Ruling::Decided { basis, owner, .. }) => {
@@ -394,7 +394,7 @@ impl Step<'_> {
         self.withdraw(handle, |kind| kind == OperationKind::Restrict);
         let record = self.state.record_mut(handle);
         record.incidents.bound_by = None;
-        record.incidents.contest.proof = Default::default();
+        record.incidents.dispute.proof = Default::default();
         self.set_legitimacy_of(terminal, Legitimacy::Suspect);
         self.make_lease_due(handle);
     }
@@ -403,7 +403,7 @@ impl Step<'_> {
     /// until it is located again, as often as a reset would let it.
     pub(crate) fn locate_again(&mut self, terminal: Terminal, boot: &BootId) {
         let record = self.state.record(terminal.handle);
-        let (bound_by, evidence) = (record.incidents.bound_by, record.incidents.contest.evidence);
+        let (bound_by, evidence) = (record.incidents.bound_by, record.incidents.dispute.evidence);
         if record.session.is_of(boot) {
             return;
         }
@@ -485,10 +485,10 @@ impl Step<'_> {
             return;
         }
         let record = self.state.record(handle);
-        let contest = &record.incidents.contest;
-        let others_are_ready = self.now >= contest.course.floor_due
+        let dispute = &record.incidents.dispute;
+        let others_are_ready = self.now >= dispute.course.floor_due
             || !self.state.may_miss_owner(handle)
-                && contest.holders.iter().all(|it| is_bound(it) || it.held.lease >= awaited);
+                && dispute.holders.iter().all(|it| is_bound(it) || it.held.lease >= awaited);
         if record.held.lease >= awaited && others_are_ready && !self.state.may_have_untracked_owner(handle) {
             self.change_floor(handle, |floor| {
                 (floor.to_open, floor.to_continue, floor.awaited) = (awaited, awaited, 0)

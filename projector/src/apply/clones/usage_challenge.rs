@@ -52,7 +52,7 @@ impl WorkingState {
         let has_floor = self.license_at(handle).is_some_and(|license| license.floor.to_continue > 0);
         self.code_branch(handle).is_some_and(|branch| epoch < branch)
             && has_floor
-            && !self.is_contested(handle)
+            && !self.is_disputed(handle)
     }
 }
 
@@ -60,7 +60,7 @@ impl Step<'_> {
     /// Handles a newly issued challenge. For a usage flag, the terminal's earlier proofs do not count.
     pub(crate) fn ask_anew_for_usage(&mut self, handle: DeviceHandle, order: u32, factors: Factors) {
         if self.state.usage_flag_of(order).is_some() {
-            self.state.record_mut(handle).incidents.contest.proof = Proof::asks(factors);
+            self.state.record_mut(handle).incidents.dispute.proof = Proof::asks(factors);
         }
     }
 
@@ -99,8 +99,8 @@ impl Step<'_> {
             return;
         }
         let record = self.state.record(handle);
-        let contest = &record.incidents.contest;
-        let (proof, order) = (contest.proof, contest.challenge().map(|challenge| challenge.order));
+        let dispute = &record.incidents.dispute;
+        let (proof, order) = (dispute.proof, dispute.challenge().map(|challenge| challenge.order));
         let answered =
             order.filter(|_| proof.is_complete()).and_then(|order| self.state.usage_flag_of(order));
         for &flag in flags {
@@ -140,7 +140,7 @@ impl Step<'_> {
             return;
         }
         self.end_challenge(handle, Settlement::Expired);
-        self.end_contest(handle);
+        self.end_dispute(handle);
         if self.state.legitimacy_at(handle) == Legitimacy::Suspect {
             self.set_legitimacy(handle, self.normal_legitimacy(handle));
         }

@@ -150,7 +150,7 @@ impl Step<'_> {
 
         self.add_history(handle, HistoryEvent::OwnerConfirmed);
         self.state.set_code_branch(handle, None);
-        if self.state.is_contested(handle) {
+        if self.state.is_disputed(handle) {
             self.settle_for_customer(handle, position, Basis::Support, |_| {});
         }
         if let Some(flag) = referred_clone.filter(|flag| self.state.is_open(*flag)) {

@@ -31,7 +31,7 @@ impl Step<'_> {
     pub(super) fn confine(&mut self, at: u32) {
         let Some(flag) = self.state.flags.get(at).filter(|flag| flag.cleared.is_none()) else { return };
         let (class, subject, last_seen) = (flag.class(), flag.subject.clone(), flag.last_seen());
-        self.empty_scenarios(&class, &subject);
+        self.empty_rules(&class, &subject);
         let Some(handle) = self.state.handle_of_subject(&subject) else { return };
         let incidents = &mut *self.state.record_mut(handle).incidents;
         if !incidents.confined_by.contains(&at) {

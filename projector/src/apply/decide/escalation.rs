@@ -23,7 +23,7 @@ use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
 
 impl Step<'_> {
-    /// Starts an escalation for a flag, or advances it to the next step. A flag from an experimental scenario triggers
+    /// Starts an escalation for a flag, or advances it to the next step. A flag from an experimental rule triggers
     /// only simulated policies.
     pub(crate) fn react(&mut self, at: u32) {
         let Some(policies) = self.state.index.reactions.policies.clone() else { return };

@@ -51,11 +51,11 @@ impl WorkingState {
             }
             _ => None,
         };
-        let scenario = flag.found.as_ref().map(|found| found.scenario.clone());
+        let rule = flag.found.as_ref().map(|found| found.rule.clone());
         Finding {
             kind: flag.kind,
             lot,
-            scenario,
+            rule,
             reports_only: flag.reports_only(),
             has_own_flags: flag.class().rule.is_some(),
         }

@@ -1,10 +1,10 @@
-//! Adopts detection rules (scenarios), and manages exceptions to them.
+//! Adopts detection rules (rules), and manages exceptions to them.
 
 use super::legacy;
 use super::notes::Note;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use crate::rules::scenario::{Scenario, ScenarioSet, limits};
+use crate::rules::rule::{Rule, RuleSet, limits};
 use crate::state::State;
 use crate::state::detection::{Adoption, Allowance};
 use crate::text::clip;
@@ -16,18 +16,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// Scenarios that still count the same signals keep their buckets. All others start with empty buckets.
-    pub(crate) fn scenarios_adopted(&mut self, event: &ScenariosAdopted) -> Outcome {
+    /// Rules that still count the same signals keep their buckets. All others start with empty buckets.
+    pub(crate) fn rules_adopted(&mut self, event: &ScenariosAdopted) -> Outcome {
         if event.text.len() > limits::TEXT_BYTES_MAX {
             return Outcome::Declined(Decline::Malformed);
         }
-        let Ok(set) = ScenarioSet::read_adopted(&event.text) else {
+        let Ok(set) = RuleSet::read_adopted(&event.text) else {
             return Outcome::Declined(Decline::Malformed);
         };
-        if legacy::refuses_scenarios(self.state, &set) {
+        if legacy::refuses_rules(self.state, &set) {
             return Outcome::Declined(Decline::Malformed);
         }
-        if self.state.trial.as_ref().is_some_and(|trial| trial.scenarios_are_given) {
+        if self.state.trial.as_ref().is_some_and(|trial| trial.rules_are_given) {
             return Outcome::Accepted;
         }
         let beside = self.state.trial.as_ref().and_then(|trial| trial.beside.as_ref());
@@ -40,7 +40,7 @@ impl Step<'_> {
         if before == Some(&text) {
             return Outcome::Duplicate;
         }
-        let known = self.state.index.scenarios.take().unwrap_or_default();
+        let known = self.state.index.rules.take().unwrap_or_default();
         let successors: BTreeMap<&str, &str> = known
             .iter()
             .filter_map(|old| {
@@ -49,7 +49,7 @@ impl Step<'_> {
             .collect();
         hand_over(&mut self.state.detection.counts, &successors);
         hand_over(&mut self.state.detection.awaited, &successors);
-        // From now on, scenarios replace the built-in counting detectors.
+        // From now on, rules replace the built-in counting detectors.
         self.state.buckets.empty_all();
         self.state.detection.adopted = Some(Adoption {
             text,
@@ -58,7 +58,7 @@ impl Step<'_> {
             by: clip(&event.by),
             reason: clip(&event.reason),
         });
-        self.state.index.scenarios = Some(Arc::new(set));
+        self.state.index.rules = Some(Arc::new(set));
         self.note(|| Note::ScenariosAdopted { text: event.text.clone() });
         Outcome::Accepted
     }
@@ -131,21 +131,16 @@ impl Step<'_> {
     }
 }
 
-/// The scenario of the adopted set that takes over the progress of `old`, which belongs to the `known` set.
-fn successor<'a>(
-    state: &State,
-    old: &Scenario,
-    known: &ScenarioSet,
-    adopted: &'a ScenarioSet,
-) -> Option<&'a Scenario> {
-    if legacy::resets_changed_scenarios(state) {
-        return legacy::unchanged_scenario(old, adopted);
+/// The rule of the adopted set that takes over the progress of `old`, which belongs to the `known` set.
+fn successor<'a>(state: &State, old: &Rule, known: &RuleSet, adopted: &'a RuleSet) -> Option<&'a Rule> {
+    if legacy::resets_changed_rules(state) {
+        return legacy::unchanged_rule(old, adopted);
     }
     let renamed = || adopted.iter().find(|new| known.get(&new.name).is_none() && new.counts_as(old));
     adopted.get(&old.name).or_else(renamed).filter(|new| new.counts_as(old))
 }
 
-/// Transfers each scenario's state to its successor, or drops it if there is no successor.
+/// Transfers each rule's state to its successor, or drops it if there is no successor.
 fn hand_over<T>(kept: &mut BTreeMap<String, T>, successors: &BTreeMap<&str, &str>) {
     for (name, value) in std::mem::take(kept) {
         kept.extend(successors.get(name.as_str()).map(|&name| (name.to_owned(), value)));

@@ -2,8 +2,8 @@
 
 use super::legacy;
 use crate::apply::working_state::WorkingState;
-use crate::rules::scenario::limits::PLACES_MAX;
-use crate::rules::scenario::{OtherSignal, Scenario};
+use crate::rules::rule::limits::PLACES_MAX;
+use crate::rules::rule::{OtherSignal, Rule};
 use crate::rules::signal::{Field, SignalKind};
 use events::limits::ALLOWANCES_MAX;
 
@@ -31,7 +31,7 @@ impl WorkingState {
         }
     }
 
-    pub(crate) fn slots_max(&self, rule: &Scenario) -> usize {
+    pub(crate) fn slots_max(&self, rule: &Rule) -> usize {
         let keeps_all_values = rule.distinct.is_some() && self.population(rule.group_by).is_some();
         self.keys_max(rule.group_by).saturating_mul(if keeps_all_values {
             rule.capacity.max(1) as usize
@@ -42,7 +42,7 @@ impl WorkingState {
 
     /// Terminals misbehave after a restore, which must not fill a bucket up. Months of counted payments stay.
     pub(crate) fn empty_rules_after_restore(&mut self) {
-        let rules = self.index.scenarios.clone().unwrap_or_default();
+        let rules = self.index.rules.clone().unwrap_or_default();
         let stays = |name: &str| {
             rules.get(name).is_some_and(|rule| !rule.signals().any(SignalKind::depends_on_sessions))
         };
@@ -53,7 +53,7 @@ impl WorkingState {
     }
 
     pub(crate) fn rules_are_within_bounds(&self) -> bool {
-        let rule = |name: &str| self.index.scenarios.as_ref()?.get(name);
+        let rule = |name: &str| self.index.rules.as_ref()?.get(name);
         let limit = |other: &Option<OtherSignal>| other.as_ref().map_or(0, |it| self.keys_max(it.same));
         let detection = &self.detection;
         detection.allowed.len() <= ALLOWANCES_MAX

@@ -11,7 +11,7 @@ use crate::apply::working_state::WorkingState;
 use crate::rules::signal::{Detail, Signal, SignalKind};
 use crate::state::device_history::HistoryEvent;
 use crate::state::escalation::Phase;
-use crate::state::flag::{Flag, Review, ScenarioMatch};
+use crate::state::flag::{Flag, Review, RuleMatch};
 use crate::state::handle::DeviceHandle;
 use crate::text::clip;
 use crate::vocabulary::FlagClass;
@@ -77,15 +77,15 @@ impl Step<'_> {
         self.raise_found(kind.into(), subject, evidence, count, None)
     }
 
-    /// Like [`Step::raise`], with a scenario's match. An experimental scenario's flag is raised again when a stable
-    /// scenario, or the protocol, detects the same thing.
+    /// Like [`Step::raise`], with a rule's match. An experimental rule's flag is raised again when a stable
+    /// rule, or the protocol, detects the same thing.
     pub(crate) fn raise_found(
         &mut self,
         class: FlagClass,
         subject: FlagSubject,
         evidence: &[LogIndex],
         count: u64,
-        found: Option<ScenarioMatch>,
+        found: Option<RuleMatch>,
     ) -> bool {
         let kind = class.kind;
         if matches!(&subject, FlagSubject::Device(device) if self.state.may_be_impersonated(device)) {
@@ -100,13 +100,13 @@ impl Step<'_> {
             flag.count = flag.count.saturating_add(count);
             add_evidence(flag, evidence);
             // An open flag about heartbeats must not exempt a device from the rules about service usage.
-            let is_usage = |found: &ScenarioMatch| found.is_about_usage() && !found.reports_only;
+            let is_usage = |found: &RuleMatch| found.is_about_usage() && !found.reports_only;
             let takes_over = found.as_deref().is_some_and(is_usage) && !flag.is_about_usage();
             let counts_now =
                 takes_over || flag.reports_only() && found.as_ref().is_none_or(|found| !found.reports_only);
-            // Evidence that only an experimental scenario sees triggers no step for a stable scenario's flag.
+            // Evidence that only an experimental rule sees triggers no step for a stable rule's flag.
             let is_seen = flag.reports_only() || found.as_ref().is_none_or(|found| !found.reports_only);
-            let is_same_rule = flag.rule() == found.as_ref().map_or(kind.as_str(), |found| &found.scenario);
+            let is_same_rule = flag.rule() == found.as_ref().map_or(kind.as_str(), |found| &found.rule);
             if let Some(at) = open.filter(|_| counts_now) {
                 self.state.index.close_flag(flag);
                 flag.found = found;
@@ -242,11 +242,11 @@ impl Step<'_> {
         let class = flag.class();
         let rule_name = flag.rule().to_owned();
         self.state.buckets.empty(kind, &subject);
-        self.empty_scenarios(&class, &subject);
+        self.empty_rules(&class, &subject);
         if let Some(handle) = self.state.handle_of_subject(&subject) {
             self.add_history(handle, HistoryEvent::FlagCleared { kind, flag: id });
             if kind == FlagKind::Clone {
-                self.end_contest(handle);
+                self.end_dispute(handle);
                 self.forget_forks(handle);
                 self.let_suspicion_end(handle);
             }

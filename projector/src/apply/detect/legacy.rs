@@ -2,7 +2,7 @@
 
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::rules::scenario::{Scenario, ScenarioSet};
+use crate::rules::rule::{Rule, RuleSet};
 use crate::state::State;
 use crate::vocabulary::subject::FlagSubject;
 
@@ -40,7 +40,7 @@ pub(super) fn refuses_subject(state: &State, subject: &FlagSubject) -> bool {
 
 /// Before feature level 15, a set was declined if members of the level in force could not parse it, because all members
 /// must agree. A back-test may run any set on any part of the history.
-pub(super) fn refuses_scenarios(state: &WorkingState, set: &ScenarioSet) -> bool {
+pub(super) fn refuses_rules(state: &WorkingState, set: &RuleSet) -> bool {
     state.trial.is_none()
         && (!state.has_level(11) && set.needs_level_11()
             || !state.has_level(12) && set.needs_level_12()
@@ -87,13 +87,13 @@ pub(super) fn learns_no_homes(state: &State) -> bool {
 
 // Rules
 
-/// Before feature level 11, any change to a scenario emptied its buckets.
-pub(super) fn resets_changed_scenarios(state: &State) -> bool {
+/// Before feature level 11, any change to a rule emptied its buckets.
+pub(super) fn resets_changed_rules(state: &State) -> bool {
     !state.has_level(features::RULE_REPLACEMENT)
 }
 
-/// Before feature level 11, only an identical scenario took over the progress of an old one.
-pub(super) fn unchanged_scenario<'a>(old: &Scenario, adopted: &'a ScenarioSet) -> Option<&'a Scenario> {
+/// Before feature level 11, only an identical rule took over the progress of an old one.
+pub(super) fn unchanged_rule<'a>(old: &Rule, adopted: &'a RuleSet) -> Option<&'a Rule> {
     adopted.get(&old.name).filter(|new| *new == old)
 }
 
@@ -101,7 +101,7 @@ pub(super) fn unchanged_scenario<'a>(old: &Scenario, adopted: &'a ScenarioSet) -
 /// whatever level the history has.
 pub(super) fn caps_all_keys(state: &WorkingState) -> bool {
     !state.has_level(features::FLEET_SIZED_BUCKETS)
-        && !state.trial.as_ref().is_some_and(|trial| trial.scenarios_are_given || trial.beside.is_some())
+        && !state.trial.as_ref().is_some_and(|trial| trial.rules_are_given || trial.beside.is_some())
 }
 
 // Flags

@@ -16,7 +16,7 @@ mod parts;
 pub(super) mod rejection;
 pub(crate) mod replay;
 pub(crate) mod rollback;
-mod scenario;
+mod rule;
 pub(super) mod service_addresses;
 pub(super) mod signals;
 mod silence;

@@ -256,7 +256,7 @@ impl WorkingState {
         match change {
             Change::FlagRaised { flag, subject, .. } => {
                 let flag = self.flags.get(*self.index.flags.get(flag)?)?;
-                let rule = flag.found.as_ref().map(|found| found.scenario.clone());
+                let rule = flag.found.as_ref().map(|found| found.rule.clone());
                 Some(Note::Flagged { class: flag.class(), rule, subject: subject.clone() })
             }
             Change::OperationOrdered { device, directive, by_person } => {

@@ -4,7 +4,7 @@ use super::legacy;
 use super::{code_bruteforce, replay, tamper};
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
-use crate::rules::signal::{CodeTrouble, Detail, Signal, SignalKind};
+use crate::rules::signal::{CodeHealthIssue, Detail, Signal, SignalKind};
 use crate::state::incidents::RefusalCount;
 use crate::state::license::CodeStatus;
 use crate::state::networks::Network;
@@ -37,8 +37,8 @@ impl Step<'_> {
             return;
         }
         self.signal_refused(entry, known);
-        // Once scenarios are adopted, they replace these detectors.
-        let counts_itself = self.state.index.scenarios.is_none();
+        // Once rules are adopted, they replace these detectors.
+        let counts_itself = self.state.index.rules.is_none();
         match entry.reason {
             RejectionReason::Replayed if counts_itself => replay::refused(self, entry),
             RejectionReason::CodeRefused if counts_itself && !known => code_bruteforce::refused(self, entry),
@@ -96,10 +96,10 @@ impl Step<'_> {
                     true,
                 );
             }
-            let trouble = match code.status {
-                CodeStatus::Used(_) | CodeStatus::ToppedUp(_) => CodeTrouble::Used,
-                CodeStatus::Void | CodeStatus::Replaced(_) => CodeTrouble::Void,
-                CodeStatus::Unused => CodeTrouble::NotNow,
+            let health_issue = match code.status {
+                CodeStatus::Used(_) | CodeStatus::ToppedUp(_) => CodeHealthIssue::Used,
+                CodeStatus::Void | CodeStatus::Replaced(_) => CodeHealthIssue::Void,
+                CodeStatus::Unused => CodeHealthIssue::NotNow,
             };
             let batch = self.state.code_batches.get(code.batch);
             let signal = Signal {
@@ -112,7 +112,7 @@ impl Step<'_> {
                 count: entry.count,
                 ..Signal::of_device(SignalKind::CodeReused, entry.device)
             };
-            self.signal(signal.with(Detail::Code(trouble)));
+            self.signal(signal.with(Detail::Code(health_issue)));
         }
         Outcome::Accepted
     }

@@ -22,7 +22,7 @@ pub(crate) fn runs(step: &mut Step<'_>, handle: DeviceHandle, before: u32, firmw
     });
     if let Some(installed) = installed_above(step, handle, firmware) {
         let (subject, evidence) = (FlagSubject::Device(device), [installed, step.index]);
-        if step.state.index.scenarios.is_some() {
+        if step.state.index.rules.is_some() {
             step.raise(FlagKind::Rollback, subject, &evidence, 1);
         } else {
             // Before rules are first adopted this raises no flag, but a back-test needs to know about it.

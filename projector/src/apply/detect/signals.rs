@@ -18,7 +18,7 @@ use events::vocabulary::shared::FlagKind;
 const MAY_FOLLOW_MAX: u32 = 8;
 
 impl Step<'_> {
-    /// Records a signal. Scenarios evaluate it after the whole entry is applied.
+    /// Records a signal. Rules evaluate it after the whole entry is applied.
     pub(crate) fn signal(&mut self, mut signal: Signal) {
         if signal.count == 0 || !self.state.listens_to(signal.kind) {
             return;
@@ -44,9 +44,9 @@ impl Step<'_> {
 }
 
 impl WorkingState {
-    /// Whether signals of this kind are needed, which may not be the case before scenarios are adopted.
+    /// Whether signals of this kind are needed, which may not be the case before rules are adopted.
     pub(crate) fn listens_to(&self, kind: SignalKind) -> bool {
-        self.keeps_signals || self.index.scenarios.as_ref().is_some_and(|set| set.listens_to(kind))
+        self.keeps_signals || self.index.rules.as_ref().is_some_and(|set| set.listens_to(kind))
     }
 
     /// Adds known facts about the device and the flag's subject. Fields that the signal has are kept.

@@ -2,7 +2,7 @@
 
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::rules::scenario::{Scenario, ScenarioSet};
+use crate::rules::rule::{Rule, RuleSet};
 use crate::rules::signal::{GroupSizes, Signal};
 use crate::state::device::{FactoryData, Record};
 use crate::state::handle::DeviceHandle;
@@ -49,9 +49,9 @@ pub struct Fleet {
     pub(crate) shared: BTreeSet<SourceId>,
 }
 
-/// The signals that one scenario counted, whether or not it raised a flag.
+/// The signals that one rule counted, whether or not it raised a flag.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = ScenarioTally))]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = RuleTally))]
 pub struct Tally {
     /// The number of signals that it counted.
     pub signals: u64,
@@ -79,15 +79,15 @@ impl Tally {
 /// The additional state of a back-test, which does not come from a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Trial {
-    /// True if scenarios were supplied for testing, so that adoptions in the log are ignored.
-    pub scenarios_are_given: bool,
-    /// Scenarios that are tested in addition to those adopted in the log.
-    pub beside: Option<ScenarioSet>,
+    /// True if rules were supplied for testing, so that adoptions in the log are ignored.
+    pub rules_are_given: bool,
+    /// Rules that are tested in addition to those adopted in the log.
+    pub beside: Option<RuleSet>,
     pub policies_are_given: bool,
     pub fleet: Fleet,
     /// Devices that answer challenges.
     pub answers: BTreeSet<Slot>,
-    /// Devices with a license, among those that scenarios counted.
+    /// Devices with a license, among those that rules counted.
     pub licensed: BTreeSet<DeviceId>,
     /// NATS users that a licensed terminal was using at the time of their last signal.
     pub licensed_sources: BTreeSet<SourceId>,
@@ -101,21 +101,20 @@ pub(crate) struct Trial {
     pub sizes: GroupSizes,
     /// The last signal that raised a flag. The flag's own signal has the same facts about its device.
     pub cause: Option<Signal>,
-    /// What each scenario counted.
+    /// What each rule counted.
     pub tallies: BTreeMap<String, Tally>,
     /// The largest number of steps that were held at the same time because automation was stopped.
     pub held_most: usize,
 }
 
 impl Trial {
-    pub(crate) fn tally(&mut self, scenario: &Scenario) -> &mut Tally {
-        self.tallies.entry(scenario.name.clone()).or_default()
+    pub(crate) fn tally(&mut self, rule: &Rule) -> &mut Tally {
+        self.tallies.entry(rule.name.clone()).or_default()
     }
 
-    pub(crate) fn note_missing_facts(&mut self, scenarios: &[&Scenario], signal: &Signal) {
-        for (scenario, missing) in scenarios.iter().filter_map(|one| Some((one, one.missing_facts(signal)?)))
-        {
-            let tally = self.tally(scenario);
+    pub(crate) fn note_missing_facts(&mut self, rules: &[&Rule], signal: &Signal) {
+        for (rule, missing) in rules.iter().filter_map(|one| Some((one, one.missing_facts(signal)?))) {
+            let tally = self.tally(rule);
             tally.candidates += 1;
             missing.into_iter().for_each(|field| *tally.missing.entry(field.to_string()).or_default() += 1);
         }

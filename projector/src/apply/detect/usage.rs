@@ -60,7 +60,7 @@ impl WorkingState {
     /// The latest lease that the device is known to hold, and when it was granted, provided that only one terminal uses
     /// the identity.
     pub(crate) fn held_lease(&self, handle: DeviceHandle) -> Option<(u32, Timestamp)> {
-        if self.is_contested(handle) {
+        if self.is_disputed(handle) {
             return None;
         }
         let record = self.record(handle);
@@ -117,7 +117,7 @@ impl Step<'_> {
         let (kind, reason) = match entry.kind {
             UsageKind::RateLimited => {
                 // A copy that sends no heartbeats loses its token before its flood can restrict the device.
-                if may_be_copy && floor.awaited == 0 && !self.state.is_contested(handle) {
+                if may_be_copy && floor.awaited == 0 && !self.state.is_disputed(handle) {
                     self.supersede_when_renewed(handle);
                 }
                 (SignalKind::ServiceRateLimited, None)
@@ -137,7 +137,7 @@ impl Step<'_> {
             }
             UsageKind::CrowdedAddress => {
                 // A real terminal fetches the new token with its next heartbeat. A copy that sends none cannot.
-                if !self.state.is_contested(handle) {
+                if !self.state.is_disputed(handle) {
                     self.supersede_when_renewed(handle);
                 }
                 (SignalKind::ServiceCrowdedAddress, None)

@@ -145,7 +145,7 @@ impl Step<'_> {
             if step.state.bound_key(handle) == Some(event.key) {
                 return Outcome::Duplicate;
             }
-            step.dismiss_contest(handle, "the device was bound to its owner's hardware key");
+            step.dismiss_dispute(handle, "the device was bound to its owner's hardware key");
             step.set_binding(handle, event.key, true)
         })
     }

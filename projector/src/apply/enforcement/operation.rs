@@ -206,7 +206,7 @@ impl Step<'_> {
             // It takes the place of an earlier restriction.
             self.withdraw(handle, |kind| kind == OperationKind::Restrict);
         }
-        if self.state.is_contested(handle) && self.state.is_decided_by_person(event) {
+        if self.state.is_disputed(handle) && self.state.is_decided_by_person(event) {
             self.enforce_by_person(handle);
         }
         if self.state.is_ruled_by_evidence(handle, event.kind, &event.cause) {
@@ -230,7 +230,7 @@ impl Step<'_> {
         let handle = terminal.handle;
         self.state.record_mut(handle).incidents.bound_by = Some(at);
         self.set_legitimacy_of(terminal, to);
-        if to == Legitimacy::Restricted && self.state.is_contested(handle) {
+        if to == Legitimacy::Restricted && self.state.is_disputed(handle) {
             self.ask_for_code(terminal);
         }
     }

@@ -258,12 +258,12 @@ impl Step<'_> {
         let network = *std::mem::take(&mut row.places).here();
         Index::recount(&mut index.addresses, (network != Network::default()).then_some(network), None);
         if record.incidents.service_addresses != ServiceAddresses::EMPTY
-            || !record.incidents.contest.holders.is_empty()
-            || record.incidents.contest.evidence.sighting.is_some()
+            || !record.incidents.dispute.holders.is_empty()
+            || record.incidents.dispute.evidence.sighting.is_some()
         {
             record.incidents.service_addresses = ServiceAddresses::EMPTY;
-            record.incidents.contest.evidence.sighting = None;
-            for holder in record.incidents.contest.holders.iter_mut() {
+            record.incidents.dispute.evidence.sighting = None;
+            for holder in record.incidents.dispute.holders.iter_mut() {
                 (holder.row.places, holder.evidence.sighting) = (row.places, None);
             }
         }

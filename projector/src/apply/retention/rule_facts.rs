@@ -40,7 +40,7 @@ impl Step<'_> {
             self.state.forget_provider_changes(handle);
         }
         let WorkingState { stored, index, .. } = &mut *self.state;
-        for rule in index.scenarios.iter().flat_map(|rules| rules.iter()) {
+        for rule in index.rules.iter().flat_map(|rules| rules.iter()) {
             if matches!(rule.group_by, Field::Address | Field::Country | Field::Asn)
                 && let Some(groups) = stored.detection.counts.get_mut(&rule.name)
             {

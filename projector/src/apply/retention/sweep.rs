@@ -79,7 +79,7 @@ impl WorkingState {
             incidents.bound_by,
             incidents.license_held_by,
             incidents.throttle.map(|it| it.by),
-            incidents.contest.challenge().map(|it| it.order),
+            incidents.dispute.challenge().map(|it| it.order),
         ];
         let flag = if let Cause::Flag(flag) = &command.cause { self.index.flags.get(flag) } else { None };
         // An undo of a later command goes back to the last one of each kind, and so does the cause of a suspension.
@@ -99,7 +99,7 @@ impl WorkingState {
         };
         !has_ended(command)
             || in_force.contains(&Some(at))
-            || incidents.contest.holders.iter().any(|holder| holder.bound_by == Some(at))
+            || incidents.dispute.holders.iter().any(|holder| holder.bound_by == Some(at))
             || flag.is_some_and(|flag| !self.has_flag_ended(*flag, horizon))
             || is_basis()
     }

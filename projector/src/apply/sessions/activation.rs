@@ -88,9 +88,9 @@ impl Step<'_> {
         };
         let Outcome::Activated(mut grant) = outcome else { return outcome };
         let has_same_license = self.state.record(handle).license == license;
-        let was_contested = self.state.is_contested(handle);
+        let was_disputed = self.state.is_disputed(handle);
         let code_decides = brings_code && self.enter_code(handle, position, !has_same_license);
-        if !(code_decides && was_contested) {
+        if !(code_decides && was_disputed) {
             self.weigh_answer(handle, position);
         }
         self.review_dispute(handle);

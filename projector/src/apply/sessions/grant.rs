@@ -60,10 +60,10 @@ impl WorkingState {
             || self.course(handle).is_enforced_by_person)
             && self.license_at(handle).is_some_and(|license| license.floor.awaited != 0);
         // The first heartbeat ties the grant's token to this terminal.
-        let contest = &record.incidents.contest;
-        let holder = self.holder_of(handle, link.epoch).and_then(|at| contest.holders.get(at));
+        let dispute = &record.incidents.dispute;
+        let holder = self.holder_of(handle, link.epoch).and_then(|at| dispute.holders.get(at));
         let is_unlocated =
-            self.is_unlocated(handle, holder.map_or(&contest.evidence, |holder| &holder.evidence));
+            self.is_unlocated(handle, holder.map_or(&dispute.evidence, |holder| &holder.evidence));
         if stops_copies || is_unlocated || must_prove || lacks_token || is_returning || must_rekey {
             usual.min(URGENT_INTERVAL_MILLIS)
         } else {

@@ -160,7 +160,7 @@ impl WorkingState {
 
     pub(crate) fn shows_no_copy(&self, handle: DeviceHandle) -> bool {
         self.legitimacy_at(handle) == Legitimacy::Legitimate
-            && self.record(handle).incidents.contest.holders.is_empty()
+            && self.record(handle).incidents.dispute.holders.is_empty()
     }
 
     /// A device that shows no sign of a copy, or has logged in at a home, may re-key as often as the session keeps
@@ -198,9 +198,9 @@ impl WorkingState {
     pub(super) fn is_asked(&self, handle: DeviceHandle, boot: &BootId) -> bool {
         let record = self.record(handle);
         let proof = match self.place_of(handle, boot) {
-            HolderPosition::Primary => Some(&record.incidents.contest.proof),
+            HolderPosition::Primary => Some(&record.incidents.dispute.proof),
             HolderPosition::Secondary(at) => {
-                record.incidents.contest.holders.get(at).map(|holder| &holder.proof)
+                record.incidents.dispute.holders.get(at).map(|holder| &holder.proof)
             }
             HolderPosition::Unknown => None,
         };

@@ -86,7 +86,7 @@ impl Step<'_> {
         }
         // The owner's flash may have lost a write. If this is a new copy instead, `hear` finds out.
         let is_owner = terminal.is_primary && self.state.is_owners_epoch(handle, event.from_epoch);
-        if resumption.forks && self.state.is_contested(handle) && !is_owner {
+        if resumption.forks && self.state.is_disputed(handle) && !is_owner {
             let Some(at) = self.part(terminal, event.from_epoch) else {
                 return Outcome::Refused(RejectionReason::EpochStale);
             };
@@ -274,7 +274,7 @@ impl Step<'_> {
             self.device_changed(handle);
         }
         self.add_history(handle, HistoryEvent::Confirmed { epoch });
-        if is_other_terminal && self.state.is_contested(handle) {
+        if is_other_terminal && self.state.is_disputed(handle) {
             self.reset_evidence(handle, self.state.course(handle).began);
         }
         if terminal.is_primary && self.state.needs_locations(handle) {
@@ -301,7 +301,7 @@ impl Step<'_> {
     }
 
     /// Pending epochs that were granted to other agent boots may belong to other terminals. If the identity is
-    /// contested, those terminals are tracked. Otherwise their next resume is a fork. So it is if they continue the
+    /// disputed, those terminals are tracked. Otherwise their next resume is a fork. So it is if they continue the
     /// identified owner's session, because the owner and a new copy of it have then resumed at the same time.
     fn keep_other_starts(&mut self, terminal: Terminal, others: Vec<Link>) {
         let handle = terminal.handle;
@@ -310,7 +310,7 @@ impl Step<'_> {
                 && !legacy::tracks_every_start_as_rival(self.state)
                 && self.state.is_owners_epoch(handle, link.parent)
         };
-        if self.state.is_contested(handle) && !others.iter().all(may_be_owner) {
+        if self.state.is_disputed(handle) && !others.iter().all(may_be_owner) {
             return self.part_pending(terminal, others);
         }
         let (has_policies, generation) = (self.state.has_policies(), self.state.generation);

@@ -38,7 +38,7 @@ impl Step<'_> {
                 state.license_by_id(license).and_then(|at| state.last_license_change(at))
             }
             WriteSubject::Policies => state.reactions.adopted.as_ref().map(|adopted| adopted.index),
-            WriteSubject::Scenarios => state.detection.adopted.as_ref().map(|adopted| adopted.index),
+            WriteSubject::Rules => state.detection.adopted.as_ref().map(|adopted| adopted.index),
         };
         if changed.is_none_or(|index| index <= event.unchanged_since) {
             return Outcome::Accepted;

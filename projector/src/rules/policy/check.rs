@@ -9,7 +9,7 @@ pub(crate) type CheckResult = Result<(), (usize, String)>;
 
 pub(crate) fn alone(policy: &Policy) -> CheckResult {
     let everything =
-        policy.flags.len() == FlagKind::ALL.len() && policy.lots.is_none() && policy.scenarios.is_none();
+        policy.flags.len() == FlagKind::ALL.len() && policy.lots.is_none() && policy.rules.is_none();
     if everything
         && let Some((at, rung)) =
             policy.ladder.iter().enumerate().find(|(_, rung)| rung.takes() || rung.confine)
@@ -87,7 +87,7 @@ pub(crate) fn together(policies: &[(usize, Policy)]) -> Option<(usize, String)> 
     for (at, (first, one)) in acting.iter().enumerate() {
         for (second, other) in &acting[at + 1..] {
             let both = one.flags.iter().find(|flag| other.flags.contains(flag));
-            if let Some(flag) = both.filter(|_| share_lots(one, other) && share_scenarios(one, other)) {
+            if let Some(flag) = both.filter(|_| share_lots(one, other) && share_rules(one, other)) {
                 let what = format!(
                     "[policy.{}] and [policy.{}] contradict each other: both respond to `{flag}`. Only one policy may respond to a flag; \
                      set simulate = true in one of them, or give each its own `lot` or `rule`",
@@ -107,9 +107,9 @@ fn share_lots(one: &Policy, other: &Policy) -> bool {
     }
 }
 
-/// A policy that names a scenario takes precedence for its flags over a policy that names none.
-fn share_scenarios(one: &Policy, other: &Policy) -> bool {
-    match (&one.scenarios, &other.scenarios) {
+/// A policy that names a rule takes precedence for its flags over a policy that names none.
+fn share_rules(one: &Policy, other: &Policy) -> bool {
+    match (&one.rules, &other.rules) {
         (Some(one), Some(other)) => one.iter().any(|name| other.contains(name)),
         (None, None) => true,
         (None, Some(_)) | (Some(_), None) => false,

@@ -4,7 +4,7 @@
 //! ```text
 //!   text ─▶ read.rs ─▶ check.rs ─▶ [Policy] ─▶ apply/decide/escalation.rs
 //!           parsing    validation              each subject's position and next step
-//!   operator's text ─▶ select.rs: do the named scenarios and lots exist?
+//!   operator's text ─▶ select.rs: do the named rules and lots exist?
 //! ```
 
 mod check;
@@ -41,9 +41,10 @@ pub struct Policy {
     pub name: String,
     /// The kinds of flags to which it applies.
     pub flags: Vec<FlagKind>,
-    /// Limits the policy to flags of these scenarios, for which it overrides policies that name none; null means all.
+    /// Limits the policy to flags of these rules, for which it overrides policies that name none; null means all.
     #[serde(default)]
-    pub scenarios: Option<Vec<String>>,
+    #[serde(rename = "scenarios")]
+    pub rules: Option<Vec<String>>,
     /// Limits the policy to devices of these lots; null means all.
     pub lots: Option<Vec<LotId>>,
     pub ladder: Vec<EscalationStep>,
@@ -118,11 +119,11 @@ impl EscalationStep {
 pub(crate) struct Finding {
     pub kind: FlagKind,
     pub lot: Option<LotId>,
-    /// The scenario that raised it; none if the protocol proved it.
-    pub scenario: Option<String>,
-    /// That scenario is experimental, so only simulated policies respond to the flag.
+    /// The rule that raised it; none if the protocol proved it.
+    pub rule: Option<String>,
+    /// That rule is experimental, so only simulated policies respond to the flag.
     pub reports_only: bool,
-    /// Its kind means nothing, so only a policy that names the scenario responds.
+    /// Its kind means nothing, so only a policy that names the rule responds.
     pub has_own_flags: bool,
 }
 
@@ -155,19 +156,19 @@ impl Policy {
             wanted.as_ref().is_none_or(named)
         }
         names(&self.lots, &finding.lot)
-            && names(&self.scenarios, &finding.scenario)
+            && names(&self.rules, &finding.rule)
             && self.flags.contains(&finding.kind)
-            && (self.scenarios.is_some() || !finding.has_own_flags)
+            && (self.rules.is_some() || !finding.has_own_flags)
             && (self.simulate || !finding.reports_only)
     }
 }
 
-/// The policies that respond to a flag. A policy that names the flag's scenario overrides those that name none.
+/// The policies that respond to a flag. A policy that names the flag's rule overrides those that name none.
 pub(crate) fn answering<'a>(
     policies: &'a [Policy],
     finding: &'a Finding,
 ) -> impl Iterator<Item = &'a Policy> {
-    let names_it = |policy: &Policy| policy.scenarios.is_some();
+    let names_it = |policy: &Policy| policy.rules.is_some();
     let is_named =
         policies.iter().any(|policy| names_it(policy) && !policy.simulate && policy.answers(finding));
     policies.iter().filter(move |policy| policy.answers(finding) && (names_it(policy) || !is_named))

@@ -3,7 +3,7 @@
 use super::{CONFINE, EscalationStep, POLICIES_MAX, Policy, STEPS_MAX, TEXT_BYTES_MAX, check};
 use crate::rules::field_names::standard_name;
 use crate::rules::file::{Item, Mistakes, Name, Read, Reader, RuleError};
-use crate::rules::scenario::limits::NAME_CHARS_MAX as SCENARIO_CHARS_MAX;
+use crate::rules::rule::limits::NAME_CHARS_MAX as RULE_CHARS_MAX;
 use crate::text::{excerpt, near};
 use events::ids::LotId;
 use events::time::{DAY_MILLIS, MINUTE_MILLIS};
@@ -84,7 +84,7 @@ fn read_checked(text: &str, is_adopted: bool) -> Read<Vec<Policy>> {
 /// Selects the flags that a policy responds to.
 struct Selector {
     flags: Vec<FlagKind>,
-    scenarios: Option<Vec<String>>,
+    rules: Option<Vec<String>>,
     lots: Option<Vec<LotId>>,
 }
 
@@ -95,7 +95,7 @@ impl Reader<'_> {
         value: &Item<'_>,
         limits: fn(&Policy) -> check::CheckResult,
     ) -> Read<Policy> {
-        let (name, table) = self.rule(("policy", key, NAME_CHARS_MAX), value)?;
+        let (name, table) = self.named_table(("policy", key, NAME_CHARS_MAX), value)?;
         let mut wrong = Mistakes::default();
         let known = wrong.keep(self.known(table, "a policy", &POLICY_FIELDS));
         // Do not also report a misspelled field as missing.
@@ -114,9 +114,9 @@ impl Reader<'_> {
         let simulate = table.get("simulate").map_or(Ok(false), |item| self.yes_or_no(item, "simulate"));
         let (quiet_ms, simulate) = (wrong.keep(quiet_ms), wrong.keep(simulate));
         let policy = || {
-            let Selector { flags, scenarios, lots } = when?;
+            let Selector { flags, rules, lots } = when?;
             let (name, ladder) = (name.to_owned(), steps?);
-            Some(Policy { name, flags, scenarios, lots, ladder, quiet_ms: quiet_ms?, simulate: simulate? })
+            Some(Policy { name, flags, rules, lots, ladder, quiet_ms: quiet_ms?, simulate: simulate? })
         };
         let policy = wrong.none_in(policy())?;
         let steps = ladder.and_then(|ladder| ladder.get_ref().as_array());
@@ -130,11 +130,11 @@ impl Reader<'_> {
     fn when(&self, item: &Item<'_>) -> Read<Selector> {
         let table = self.table(item, "when", WHEN_EXAMPLE)?;
         self.known(table, "`when`", &WHEN_FIELDS)?;
-        let scenarios = table.get("scenario").map(|names| self.list(names, "rule", scenario_named));
-        let scenarios = scenarios.transpose()?;
+        let rules = table.get("scenario").map(|names| self.list(names, "rule", rule_named));
+        let rules = rules.transpose()?;
         let Some(flags) = table.get("flag") else {
-            if scenarios.is_some() {
-                return Ok(Selector { flags: FlagKind::ALL.to_vec(), scenarios, lots: self.lots(table)? });
+            if rules.is_some() {
+                return Ok(Selector { flags: FlagKind::ALL.to_vec(), rules, lots: self.lots(table)? });
             }
             let what = format!(
                 "`when` names no flag, and an empty selection selects nothing; name some of {}, or write flag = \"all\"",
@@ -144,7 +144,7 @@ impl Reader<'_> {
         };
         let all = flags.get_ref().as_str() == Some("all");
         let flags = if all { FlagKind::ALL.to_vec() } else { self.list(flags, "flag", flag_named)? };
-        Ok(Selector { flags, scenarios, lots: self.lots(table)? })
+        Ok(Selector { flags, rules, lots: self.lots(table)? })
     }
 
     fn lots(&self, when: &DeTable<'_>) -> Read<Option<Vec<LotId>>> {
@@ -323,9 +323,9 @@ fn flag_named(text: &str) -> Result<FlagKind, String> {
     text.parse().map_err(wanted)
 }
 
-fn scenario_named(text: &str) -> Result<String, String> {
+fn rule_named(text: &str) -> Result<String, String> {
     let is_good = |char: char| char.is_ascii_lowercase() || char.is_ascii_digit() || char == '-';
-    let is_name = !text.is_empty() && text.len() <= SCENARIO_CHARS_MAX && text.chars().all(is_good);
+    let is_name = !text.is_empty() && text.len() <= RULE_CHARS_MAX && text.chars().all(is_good);
     let wanted = || format!("a rule's name, such as \"code-guessing-source\"; got {:?}", excerpt(text));
     is_name.then(|| text.to_owned()).ok_or_else(wanted)
 }

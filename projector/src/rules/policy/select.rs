@@ -1,12 +1,12 @@
-//! Rejects policies that can have no effect: the scenarios or lots that they name do not exist, or no step applies to
+//! Rejects policies that can have no effect: the rules or lots that they name do not exist, or no step applies to
 //! the subjects of their flags.
 //!
-//! Only files submitted by operators are checked. An adopted policy stays in force when a scenario is removed.
+//! Only files submitted by operators are checked. An adopted policy stays in force when a rule is removed.
 
 use crate::rules::file::{Item, Read, Reader};
 use crate::rules::released::Released as _;
-use crate::rules::scenario::shipped::shipped;
-use crate::rules::scenario::{Scenario, ScenarioSet};
+use crate::rules::rule::shipped::shipped;
+use crate::rules::rule::{Rule, RuleSet};
 use crate::rules::signal::Field;
 use crate::text::{excerpt, near};
 use events::ids::LotId;
@@ -14,7 +14,7 @@ use events::vocabulary::shared::FlagKind;
 use std::collections::{BTreeMap, BTreeSet};
 use toml::de::DeTable;
 
-/// The kinds of flags that the protocol proves without scenarios.
+/// The kinds of flags that the protocol proves without rules.
 pub const PROVEN: [FlagKind; 3] = [FlagKind::Clone, FlagKind::Rollback, FlagKind::Tamper];
 
 /// The maximum number of lots that an error lists.
@@ -23,13 +23,13 @@ const LOTS_LISTED: usize = 8;
 /// What policies can select.
 #[derive(Clone, Debug, Default)]
 pub struct PolicyTargets {
-    /// The scenarios in force.
-    pub scenarios: BTreeMap<String, FindingType>,
+    /// The rules in force.
+    pub rules: BTreeMap<String, FindingType>,
     /// The lots that the cluster knows; none if that is not known here.
     pub lots: Option<BTreeSet<LotId>>,
 }
 
-/// The kind and subject of a scenario's flags.
+/// The kind and subject of a rule's flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FindingType {
     pub kind: FlagKind,
@@ -39,9 +39,9 @@ pub struct FindingType {
 
 impl PolicyTargets {
     #[must_use]
-    pub fn scenarios_of(set: &ScenarioSet) -> BTreeMap<String, FindingType> {
-        let finds = |one: &Scenario| FindingType { kind: one.raises, about: Some(one.group_by) };
-        set.iter().map(|scenario| (scenario.name.clone(), finds(scenario))).collect()
+    pub fn rules_of(set: &RuleSet) -> BTreeMap<String, FindingType> {
+        let finds = |one: &Rule| FindingType { kind: one.raises, about: Some(one.group_by) };
+        set.iter().map(|rule| (rule.name.clone(), finds(rule))).collect()
     }
 
     /// Checks a text of otherwise valid policies. An error gives the line, the closest name, and the available names.
@@ -56,13 +56,13 @@ impl PolicyTargets {
         let mut raised = BTreeSet::new();
         for item in values(when, "scenario") {
             let name = item.get_ref().as_str().unwrap_or_default();
-            // The shipped policies name these scenarios, and an upgraded cluster can adopt those policies without
-            // having the scenarios.
-            let is_later = |one: &&Scenario| one.released_since().is_none_or(|level| level > 11);
+            // The shipped policies name these rules, and an upgraded cluster can adopt those policies without
+            // having the rules.
+            let is_later = |one: &&Rule| one.released_since().is_none_or(|level| level > 11);
             let of_newer = || shipped().get(name).filter(is_later).map(|one| one.raises);
-            match self.scenarios.get(name).map(|finds| finds.kind).or_else(of_newer) {
+            match self.rules.get(name).map(|finds| finds.kind).or_else(of_newer) {
                 Some(kind) => drop(raised.insert(kind)),
-                None => return reader.refuse(&item.span(), self.no_scenario(name)),
+                None => return reader.refuse(&item.span(), self.no_rule(name)),
             }
         }
         if let Some(lots) = &self.lots {
@@ -99,7 +99,7 @@ impl PolicyTargets {
             true => kinds.contains(&finds.kind.as_str()),
             false => names.contains(&name.as_str()),
         };
-        let found = self.scenarios.iter().filter(is_meant).map(|(_, finds)| finds.about);
+        let found = self.rules.iter().filter(is_meant).map(|(_, finds)| finds.about);
         let is_proven = |kind: &&FlagKind| names.is_empty() && kinds.contains(&kind.as_str());
         let proven =
             PROVEN.iter().filter(is_proven).flat_map(|kind| proven_about(*kind)).map(|about| Some(*about));
@@ -127,8 +127,8 @@ impl PolicyTargets {
         }
     }
 
-    fn no_scenario(&self, name: &str) -> String {
-        let known: Vec<_> = self.scenarios.keys().map(String::as_str).collect();
+    fn no_rule(&self, name: &str) -> String {
+        let known: Vec<_> = self.rules.keys().map(String::as_str).collect();
         let there = match known.is_empty() {
             true => "none is adopted yet (`muster rule adopt`)".to_owned(),
             false => format!("there are {}", known.join(", ")),
@@ -180,7 +180,7 @@ mod tests {
         let text = format!("[policy.own]\nladder = [{{ notify = true }}]\nwhen = {{ {when} }}\n");
         assert!(policy::read(&text).is_ok(), "{when}");
         let there = PolicyTargets {
-            scenarios: [
+            rules: [
                 (
                     "card-farm".to_owned(),
                     FindingType { kind: FlagKind::Simulator, about: Some(Field::Address) },
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_for_an_unknown_scenario_or_lot_is_rejected_with_a_suggestion() {
+    fn a_policy_for_an_unknown_rule_or_lot_is_rejected_with_a_suggestion() {
         let lot = LotId::from_bytes([1, 2, 3, 4]);
         for right in [
             "flag = \"clone\"".to_owned(),
@@ -228,8 +228,8 @@ mod tests {
         let set = ["address", "device", "source"]
             .map(|group| set.replace("SCENARIO", &format!("by-{group}")).replace("GROUP", group));
         let there = |set: &[String]| {
-            let scenarios = PolicyTargets::scenarios_of(&ScenarioSet::read_adopted(&set.concat()).unwrap());
-            PolicyTargets { scenarios, lots: None }
+            let rules = PolicyTargets::rules_of(&RuleSet::read_adopted(&set.concat()).unwrap());
+            PolicyTargets { rules, lots: None }
         };
         let policy =
             |when: &str, step: &str| format!("[policy.own]\nwhen = {{ {when} }}\nladder = [{{ {step} }}]\n");

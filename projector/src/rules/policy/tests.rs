@@ -128,7 +128,7 @@ fn conflicting_policies_are_rejected_unless_one_is_simulated() {
 }
 
 #[test]
-fn a_policy_for_one_scenario_coexists_with_the_policy_for_its_flag_kind() {
+fn a_policy_for_one_rule_coexists_with_the_policy_for_its_flag_kind() {
     let general = "[policy.factory]\nwhen = { flag = \"simulator\" }\nladder = [{ notify = true }]\n";
     let own = |name: &str| {
         format!(
@@ -136,15 +136,10 @@ fn a_policy_for_one_scenario_coexists_with_the_policy_for_its_flag_kind() {
         )
     };
     let policies = read(&[general, &own("own")].concat()).unwrap();
-    let answer = |scenario: Option<&str>| {
-        let scenario = scenario.map(str::to_owned);
-        let finding = Finding {
-            kind: FlagKind::Simulator,
-            lot: None,
-            scenario,
-            reports_only: false,
-            has_own_flags: false,
-        };
+    let answer = |rule: Option<&str>| {
+        let rule = rule.map(str::to_owned);
+        let finding =
+            Finding { kind: FlagKind::Simulator, lot: None, rule, reports_only: false, has_own_flags: false };
         answering(&policies, &finding).map(|policy| policy.name.clone()).collect::<Vec<_>>()
     };
     assert_eq!(answer(Some("card-farm")), ["own"]);

@@ -1,4 +1,4 @@
-//! The kinds of signals and their fields. Scenarios can use only these.
+//! The kinds of signals and their fields. Rules can use only these.
 //!
 //! The tables in docs/reference/signals.md are generated from the doc comments, so links are relative to that page.
 
@@ -129,7 +129,7 @@ words! {
         /// A duration in minutes, depending on the signal: since the device last connected from its previous region,
         /// since it was last seen, since it was provisioned, or for which it used its license.
         Minutes => "minutes",
-        /// The hour of the day: in UTC, or by the scenario's offset.
+        /// The hour of the day: in UTC, or by the rule's offset.
         Hour => "hour",
         Firmware => "firmware",
         BootCount => "boot_count",
@@ -160,7 +160,7 @@ words! {
         Elsewhere => "elsewhere",
         /// The plan that the license, or the refused code, was sold with.
         Plan => "plan",
-        /// The day of the week: in UTC, or by the scenario's offset.
+        /// The day of the week: in UTC, or by the rule's offset.
         Weekday => "weekday",
         /// A [component](agent-settings.md) such as `emmc-cid` or `vendor-defined`.
         Part => "part",
@@ -251,7 +251,7 @@ words! {
 
 words! {
     /// Why a code that exists was refused.
-    CodeTrouble {
+    CodeHealthIssue {
         /// It belongs to another device's license.
         Used => "used",
         /// It was voided, or another code took its place.
@@ -400,7 +400,7 @@ impl SignalKind {
 }
 
 impl Field {
-    /// Whether it names a subject that a scenario can count by and flag.
+    /// Whether it names a subject that a rule can count by and flag.
     pub(crate) const fn names_somebody(self) -> bool {
         use Field::*;
         matches!(self, Device | Source | Region | Address | Lot | Station | Reseller | Batch | Code | Record)

@@ -1,4 +1,4 @@
-//! Signals: typed facts that scenarios count.
+//! Signals: typed facts that rules count.
 //!
 //! Code that applies an event calls [`Step::signal`] for relevant facts, which adds the device's lot, station, reseller
 //! and address. Signals are evaluated once the whole entry is applied, so their order within it does not matter.
@@ -11,7 +11,7 @@ mod kind;
 mod sizes;
 mod value;
 
-pub use kind::{CodeTrouble, Field, LicenseChangeKind, NetworkChangeKind, SharingReason, SignalKind};
+pub use kind::{CodeHealthIssue, Field, LicenseChangeKind, NetworkChangeKind, SharingReason, SignalKind};
 pub use sizes::GroupSizes;
 pub(crate) use sizes::SIZED;
 pub use value::Value;
@@ -89,7 +89,7 @@ pub struct Facts {
 /// Fields that only specific kinds have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Detail {
-    Code(CodeTrouble),
+    Code(CodeHealthIssue),
     Tamper(TamperReason),
     Operation(OperationKind),
     Factor(Factor),
@@ -109,7 +109,7 @@ impl Detail {
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
-            Detail::Code(trouble) => trouble.as_str(),
+            Detail::Code(health_issue) => health_issue.as_str(),
             Detail::Tamper(reason) => reason.as_str(),
             Detail::Operation(kind) => kind.as_str(),
             Detail::Factor(factor) => factor.as_str(),

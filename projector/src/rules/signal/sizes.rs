@@ -1,4 +1,4 @@
-//! How many active devices the groups of a signal have. Scenarios compare their counts with that.
+//! How many active devices the groups of a signal have. Rules compare their counts with that.
 
 use super::Field;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,8 @@
 //! Values of a signal's fields, and their text form.
 
-use super::{CodeTrouble, Field, LicenseChangeKind, NetworkChangeKind, SharingReason, Signal, SignalKind};
+use super::{
+    CodeHealthIssue, Field, LicenseChangeKind, NetworkChangeKind, SharingReason, Signal, SignalKind,
+};
 use crate::vocabulary::subject::FlagSubject;
 use events::ids::{IdError, RegionName, SourceId};
 use events::vocabulary::billing::HoldName;
@@ -136,7 +138,7 @@ impl SignalKind {
             Field::Reason if self == SignalKind::ServiceShared => {
                 SharingReason::ALL.iter().map(|reason| reason.as_str()).collect()
             }
-            Field::Reason => CodeTrouble::ALL.iter().map(|trouble| trouble.as_str()).collect(),
+            Field::Reason => CodeHealthIssue::ALL.iter().map(|health_issue| health_issue.as_str()).collect(),
             Field::Operation => OperationKind::ALL.iter().map(|kind| kind.as_str()).collect(),
             Field::Factor => Factor::ALL.iter().map(|factor| factor.as_str()).collect(),
             Field::Kind => FlagKind::ALL.iter().map(|kind| kind.as_str()).collect(),

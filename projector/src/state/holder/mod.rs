@@ -260,9 +260,9 @@ impl State {
             return;
         }
         // Writing to `incidents` allocates them.
-        if !self.record(handle).incidents.contest.holders.is_empty() {
+        if !self.record(handle).incidents.dispute.holders.is_empty() {
             let record = self.record_mut(handle);
-            for holder in record.incidents.contest.holders.iter_mut() {
+            for holder in record.incidents.dispute.holders.iter_mut() {
                 holder.row.lease_due = holder.row.lease_due.min(due);
             }
         }
@@ -270,40 +270,40 @@ impl State {
 
     /// The branch that the license's code opened, while only that code may open another.
     pub(crate) fn code_branch(&self, handle: DeviceHandle) -> Option<Epoch> {
-        let contest = &self.record(handle).incidents.contest;
-        let has_expired = contest.coded_until > Timestamp::ZERO && contest.coded_until <= self.stamp;
-        (contest.coded != Epoch::NONE && !has_expired).then_some(contest.coded)
+        let dispute = &self.record(handle).incidents.dispute;
+        let has_expired = dispute.coded_until > Timestamp::ZERO && dispute.coded_until <= self.stamp;
+        (dispute.coded != Epoch::NONE && !has_expired).then_some(dispute.coded)
     }
 
     pub(crate) fn reserve_code_branch_until(&mut self, handle: DeviceHandle, until: Timestamp) {
         if self.code_branch(handle).is_some() {
-            self.record_mut(handle).incidents.contest.coded_until = until;
+            self.record_mut(handle).incidents.dispute.coded_until = until;
         }
     }
 
     pub(crate) fn set_code_branch(&mut self, handle: DeviceHandle, branch: Option<Epoch>) {
         // Writing to `incidents` allocates them.
         let (branch, now) = (branch.unwrap_or(Epoch::NONE), self.stamp);
-        if self.record(handle).incidents.contest.coded != branch {
+        if self.record(handle).incidents.dispute.coded != branch {
             let record = self.record_mut(handle);
-            let has_expired = record.incidents.contest.coded_until <= now;
-            record.incidents.contest.coded = branch;
+            let has_expired = record.incidents.dispute.coded_until <= now;
+            record.incidents.dispute.coded = branch;
             if branch == Epoch::NONE || has_expired {
-                record.incidents.contest.coded_until = Timestamp::ZERO;
+                record.incidents.dispute.coded_until = Timestamp::ZERO;
             }
         }
     }
 
     /// The index in `holders` of the terminal that was granted this epoch, or `None` for the terminal in the row.
     pub(crate) fn holder_of(&self, handle: DeviceHandle, epoch: Epoch) -> Option<usize> {
-        let holders = &self.record(handle).incidents.contest.holders;
+        let holders = &self.record(handle).incidents.dispute.holders;
         holders.iter().position(|holder| holder.session.find(epoch).is_some())
     }
 
     /// Row and session of the terminal that this epoch was granted to; those of the device's row if there is none.
     pub(crate) fn speaker(&self, handle: DeviceHandle, epoch: Epoch) -> (&Row, &Session) {
         let record = self.record(handle);
-        match self.holder_of(handle, epoch).and_then(|at| record.incidents.contest.holders.get(at)) {
+        match self.holder_of(handle, epoch).and_then(|at| record.incidents.dispute.holders.get(at)) {
             Some(holder) => (&holder.row, &holder.session),
             None => (self.row(handle), &record.session),
         }

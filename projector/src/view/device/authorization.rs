@@ -37,7 +37,7 @@ impl<'a> DeviceView<'a> {
         let license = self.state.license_at(self.handle);
         let plan = license.and_then(|license| self.state.plan_of(license));
         let floor = license.map(|license| license.floor).unwrap_or_default();
-        let is_at_home = self.record.incidents.contest.evidence.location() == Location::Home;
+        let is_at_home = self.record.incidents.dispute.evidence.location() == Location::Home;
         let refusal = self.service().reason;
         Authorization {
             refusal,

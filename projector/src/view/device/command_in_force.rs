@@ -33,7 +33,7 @@ impl WorkingState {
         let record = self.record(handle);
         let incidents = &record.incidents;
         let (legitimacy, bound_by) =
-            match self.holder_of(handle, epoch).and_then(|at| incidents.contest.holders.get(at)) {
+            match self.holder_of(handle, epoch).and_then(|at| incidents.dispute.holders.get(at)) {
                 Some(holder) => (holder.row.legitimacy, holder.bound_by),
                 None => (row.legitimacy, incidents.bound_by),
             };

@@ -242,11 +242,11 @@ impl DeviceView<'_> {
     }
 
     fn challenged(&self, until: Option<Timestamp>) -> Option<Reason> {
-        let contest = &self.record.incidents.contest;
-        let challenge = contest.challenge()?;
+        let dispute = &self.record.incidents.dispute;
+        let challenge = dispute.challenge()?;
         let order = self.state.operations.get(challenge.order)?;
         let outcome = match challenge.judged {
-            _ if contest.proof.is_complete() => ChallengeOutcome::Proven,
+            _ if dispute.proof.is_complete() => ChallengeOutcome::Proven,
             ChallengeResult::NotYet => ChallengeOutcome::Pending,
             ChallengeResult::ForPeople => ChallengeOutcome::Unsupported,
             ChallengeResult::ForOne | ChallengeResult::Undecided => ChallengeOutcome::Failed,
@@ -272,7 +272,7 @@ impl DeviceView<'_> {
 
     /// How the owner resolves a usage flag for which the terminal is challenged.
     fn by_answer(&self) -> Option<Advice> {
-        let flag = self.state.usage_flag_of(self.record.incidents.contest.challenge()?.order)?;
+        let flag = self.state.usage_flag_of(self.record.incidents.dispute.challenge()?.order)?;
         let is_cause = self.taken().is_none_or(|taken| {
             self.state.flags.get(flag).is_some_and(|flag| taken.order.cause == Cause::Flag(flag.id))
         });

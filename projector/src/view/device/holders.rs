@@ -14,7 +14,7 @@ impl DeviceView<'_> {
     /// Finds the terminals that use an identity. If an epoch has two successors, two terminals have its secret. Each
     /// terminal is identified by its last epoch.
     pub(super) fn holders(&self) -> Vec<HolderView> {
-        if !self.record.incidents.contest.holders.is_empty() {
+        if !self.record.incidents.dispute.holders.is_empty() {
             return self.contenders();
         }
         let session = &self.record.session;

@@ -30,9 +30,9 @@ const INTERVAL_SECONDS: u64 = 60;
 /// Jobs query the last tenth of the shortest history, and the same time span of the longer ones.
 const SPAN_ONE_IN: u64 = 10;
 /// The time limit for work that reads a whole log.
-const PATIENCE: Duration = Duration::from_secs(6 * 3_600);
-const SNAPSHOT_WITHIN: Duration = Duration::from_secs(600);
-const STOP_WITHIN: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_hours(6);
+const SNAPSHOT_WITHIN: Duration = Duration::from_mins(10);
+const STOP_WITHIN: Duration = Duration::from_mins(1);
 /// A node that reads fewer bytes than this in the sampling period has no background work.
 const IDLE_BYTES: u64 = 64 * 1024;
 const IDLE_FOR: Duration = Duration::from_secs(3);

@@ -30,7 +30,7 @@ const PAGES: usize = 200;
 /// Access tokens that are issued at a time.
 const BATCH: usize = 20_000;
 const CONNECTIONS: usize = 64;
-const COUNTED_WITHIN: Duration = Duration::from_secs(120);
+const COUNTED_WITHIN: Duration = Duration::from_mins(2);
 
 #[derive(Serialize)]
 pub struct LargeFleetFigures {

@@ -16,7 +16,7 @@ const SERVER_SNIPPET: &str = include_str!("../../../../ops/deploy/proxies/nginx/
 const RELAY_SNIPPET: &str = include_str!("../../../../ops/deploy/proxies/nginx/muster-relay.conf");
 const SNIPPET_UPSTREAM: &str = "127.0.0.1:7600";
 const SNIPPET_RELAY: &str = "127.0.0.1:7601";
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_WITHIN: Duration = Duration::from_mins(1);
 
 pub struct NginxProgram {
     path: PathBuf,

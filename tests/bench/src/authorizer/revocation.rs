@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 const POLL_EVERY: Duration = Duration::from_millis(1);
-const REFUSED_WITHIN: Duration = Duration::from_secs(60);
+const REFUSED_WITHIN: Duration = Duration::from_mins(1);
 
 #[derive(Serialize)]
 pub struct RevocationFigures {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub const CONNECTIONS: usize = 64;
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_WITHIN: Duration = Duration::from_mins(1);
 
 #[derive(Serialize)]
 pub struct ThroughputRound {

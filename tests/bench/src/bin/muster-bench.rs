@@ -106,7 +106,7 @@ enum Command {
     /// Measure how long a node with 1,000,000 devices and 100,000,000 heartbeats takes to restart, and to answer
     /// queries; takes a few minutes
     Restart(Restart),
-    /// Measure the cost of detection: a cluster with the shipped scenarios and policies, and one without; takes three
+    /// Measure the cost of detection: a cluster with the shipped rules and policies, and one without; takes three
     /// minutes
     Detection {
         /// Rounds; the median is reported

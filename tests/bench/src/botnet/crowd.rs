@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 
 /// Low enough that a busy machine answers each activation before it is retried.
 const ACTIVATING_MAX: usize = 32;
-const ACTIVE_WITHIN: Duration = Duration::from_secs(120);
+const ACTIVE_WITHIN: Duration = Duration::from_mins(2);
 /// One paying terminal in this many is activated during the measurement.
 const NEW_ONE_IN: usize = 10;
 

@@ -92,7 +92,7 @@ impl BotnetPlan {
             authorizer_settings: "limits.requests.per_second = 20",
             segment: Duration::from_secs(6),
             calm: Duration::from_secs(40),
-            attack: Duration::from_secs(180),
+            attack: Duration::from_mins(3),
             reconnect_within: Duration::from_secs(100),
             programs,
         }

@@ -126,7 +126,7 @@ pub async fn attack(terminal: Arc<Terminal>, player: Player, rates: ZombieRates)
         }
     };
     let leak = async {
-        let mut ticks = every(Duration::from_secs(60) / rates.leaks_per_minute);
+        let mut ticks = every(Duration::from_mins(1) / rates.leaks_per_minute);
         let mut leaked = JoinSet::new();
         loop {
             ticks.tick().await;

@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 
 const INTERVAL_SECONDS: u32 = 60;
 /// Go collects garbage at least every two minutes, and only then shrinks the stacks that a login has grown.
-const SETTLES_FOR: Duration = Duration::from_secs(360);
-const MEASURED_FOR: Duration = Duration::from_secs(240);
+const SETTLES_FOR: Duration = Duration::from_mins(6);
+const MEASURED_FOR: Duration = Duration::from_mins(4);
 const SMOKE_FOR: Duration = Duration::from_millis(300);
 const SAMPLES: u32 = 24;
 const OPENING: usize = 32;
@@ -126,7 +126,7 @@ async fn reconnect(clients: &[&Client], mut cost: Cost) -> Result<Cost> {
         cost.nats_peak_megabytes = cost.nats_peak_megabytes.max(sum(&resident_megabytes(), NATS));
     }
     let are_back = || Ok(clients.iter().zip(&before).all(|(client, before)| connects(client) > *before));
-    wait::until("all have reconnected", Duration::from_secs(120), are_back).await?;
+    wait::until("all have reconnected", Duration::from_mins(2), are_back).await?;
     let nats_login_seconds = sum(&cpu.cores_since(), NATS) * began.elapsed().as_secs_f64();
     Ok(Cost { nats_login_seconds, ..cost })
 }

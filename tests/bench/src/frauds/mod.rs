@@ -10,7 +10,7 @@ use super::table::{Row, markdown};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use crowd::Crowd;
 use events::time::{DAY_MILLIS, HOUR_MILLIS, MINUTE_MILLIS};
-use projector::scenario::{ScenarioSet, shipped};
+use projector::rule::{RuleSet, shipped};
 use script::Story;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,7 +70,7 @@ struct Verdict {
 pub fn run(plan: &FraudPlan, smoke: bool, say: &dyn Fn(&str)) -> Result<FraudReport> {
     let read = |path: &PathBuf| std::fs::read_to_string(path).with_context(|| path.display().to_string());
     let rules = match &plan.rules {
-        Some(path) => ScenarioSet::read(&read(path)?).map_err(|error| anyhow!("{error}"))?,
+        Some(path) => RuleSet::read(&read(path)?).map_err(|error| anyhow!("{error}"))?,
         None => shipped(),
     };
     let text = plan.stories.as_ref().map(read).transpose()?;
@@ -131,7 +131,7 @@ pub fn run(plan: &FraudPlan, smoke: bool, say: &dyn Fn(&str)) -> Result<FraudRep
 }
 
 impl FraudReport {
-    fn check_catalog(&self, rules: &ScenarioSet) -> Result<()> {
+    fn check_catalog(&self, rules: &RuleSet) -> Result<()> {
         for story in &self.stories {
             ensure!(
                 story.fraud != story.rules.is_empty() && story.declined.is_empty(),

@@ -11,7 +11,7 @@ use events::vocabulary::network::{DescribedNetwork, NetworkFacts};
 use events::vocabulary::shared::{ComponentKind, OperationKind};
 use events::vocabulary::signal::CustomerKey;
 use events::vocabulary::*;
-use projector::scenario::ScenarioSet;
+use projector::rule::RuleSet;
 use projector::{Outcome, SNAPSHOT_VERSION, policy};
 use testkit::factory::{self, LOT, STATION};
 use testkit::terminal::Terminal;
@@ -82,7 +82,7 @@ fn obeys(terminal: &mut Terminal, log: &Log) -> bool {
 }
 
 impl World {
-    pub fn new(rules: &ScenarioSet, heartbeat_millis: u64, compares: bool) -> Self {
+    pub fn new(rules: &RuleSet, heartbeat_millis: u64, compares: bool) -> Self {
         let mut log = Log::new(compares);
         let text = || "benchmark".to_owned();
         let mut events: Vec<Event> = vec![

@@ -41,7 +41,7 @@ use tokio::time::sleep;
 const IDENTITIES: usize = 64;
 /// Open files that the nats-server needs beside those of terminals.
 const OTHER_FILES: u64 = 250;
-const ACTIVE_WITHIN: Duration = Duration::from_secs(60);
+const ACTIVE_WITHIN: Duration = Duration::from_mins(1);
 
 pub struct LoginsPlan {
     pub muster: PathBuf,

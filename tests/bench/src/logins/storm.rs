@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep_until, timeout};
 
-const NEXT_WITHIN: Duration = Duration::from_secs(300);
+const NEXT_WITHIN: Duration = Duration::from_mins(5);
 
 pub(super) struct Region {
     dialer: NatsDialer,

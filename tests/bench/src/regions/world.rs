@@ -33,7 +33,7 @@ const NEW_ROUND_TRIPS: [(&str, &str, u64); 3] =
     [(NEW_REGION, "eu", 190), (NEW_REGION, "us", 120), (NEW_REGION, "ap", 300)];
 
 const STOP_WITHIN: Duration = Duration::from_secs(30);
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 pub struct World {

@@ -96,7 +96,7 @@ async fn publish(url: &str, messages: Vec<Bytes>) -> Result<usize> {
         };
         lists[worker] = Arc::new(part.iter().enumerate().map(request).collect::<Vec<_>>());
     }
-    let run = send(&mut workers, &lists, Pace::Window(4096, Duration::from_secs(600))).await?;
+    let run = send(&mut workers, &lists, Pace::Window(4096, Duration::from_mins(10))).await?;
     let stored = run.results.iter().flat_map(|sent| &sent.answers).flatten();
     let stored = stored.filter(|answer| is_stored(&answer.payload)).count();
     ensure!(stored == messages.len(), "JetStream stored {stored} of {} messages", messages.len());

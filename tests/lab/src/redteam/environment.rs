@@ -27,14 +27,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const SETTLES_WITHIN: Duration = Duration::from_secs(60);
+const SETTLES_WITHIN: Duration = Duration::from_mins(1);
 /// The time limit for a message of a legitimate terminal.
 const HEARD_WITHIN: Duration = Duration::from_secs(10);
 /// The clock advances in steps of this size, with a log entry between steps. A longer gap would look like a cluster
 /// outage.
-const STEP: Duration = Duration::from_secs(120);
+const STEP: Duration = Duration::from_mins(2);
 /// After this much time every legitimate terminal sends a heartbeat, so that none seems silent.
-const ALL_SPEAK_WITHIN: Duration = Duration::from_secs(15 * 60);
+const ALL_SPEAK_WITHIN: Duration = Duration::from_mins(15);
 /// The NATS user shared by the legitimate terminals, and its inbox token.
 const TOWN: &str = "town";
 /// The number of static NATS users. The nats-server uses the system clock, so auth callout logins fail once the nodes'
@@ -82,12 +82,12 @@ impl Environment {
         let usual = LocalPlan::new(Path::new("muster"), nats_server, &dir, nodes);
         let local =
             LocalCluster::start(LocalPlan { users: &later, clock: Some(clock.clone()), ..usual }).await?;
-        let rules = nodes_api::AdoptScenarios {
+        let rules = nodes_api::AdoptRules {
             text: super::rules()?.text(),
             by: "redteam".to_owned(),
             reason: "with the examples".to_owned(),
         };
-        local.nodes.api.post(nodes_api::endpoints::ADOPT_SCENARIOS, &rules).await?;
+        local.nodes.api.post(nodes_api::endpoints::ADOPT_RULES, &rules).await?;
         let tap = local.tap().await?;
         let town = Lot::sell(&local, &dir.join("town"), honest, "corner-shop").await?;
         let user = local.source(&region(), TOWN, &SpeaksFor::Token(INBOX_TOKEN.to_owned()))?;

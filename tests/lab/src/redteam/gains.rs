@@ -3,43 +3,43 @@
 
 use ops_present::output::thousands;
 use ops_present::times::DAY_MILLIS;
-use projector::scenario::Scenario;
+use projector::rule::Rule;
 use projector::signal::SignalKind;
 
 /// The maximum number of signals on the first day that raise no flag.
 #[must_use]
-pub fn first_day(scenario: &Scenario) -> u64 {
-    match scenario.capacity {
+pub fn first_day(rule: &Rule) -> u64 {
+    match rule.capacity {
         0 => 0,
-        capacity => u64::from(capacity) + DAY_MILLIS / scenario.leak_every_millis,
+        capacity => u64::from(capacity) + DAY_MILLIS / rule.leak_every_millis,
     }
 }
 
 /// The maximum number of signals on each later day.
 #[must_use]
 #[allow(clippy::cast_precision_loss, reason = "a year has fewer milliseconds than 2^52")]
-pub fn later_day(scenario: &Scenario) -> f64 {
-    match scenario.capacity {
+pub fn later_day(rule: &Rule) -> f64 {
+    match rule.capacity {
         0 => 0.0,
-        _ => DAY_MILLIS as f64 / scenario.leak_every_millis as f64,
+        _ => DAY_MILLIS as f64 / rule.leak_every_millis as f64,
     }
 }
 
 /// Describes the attacker's daily gains in one sentence.
 #[must_use]
-pub fn in_words(scenario: &Scenario) -> String {
-    if scenario.capacity == 0 {
+pub fn in_words(rule: &Rule) -> String {
+    if rule.capacity == 0 {
         return "nothing: the first signal raises the flag".to_owned();
     }
-    let group = scenario.group_by.as_str();
-    let says = scenario.says.replace("{count}", &thousands(first_day(scenario)));
+    let group = rule.group_by.as_str();
+    let says = rule.says.replace("{count}", &thousands(first_day(rule)));
     let says = says.replace(&format!("{{{group}}}"), &format!("one {group}"));
     // The text after a comma explains a flag, and no flag is raised here.
-    let says = match first_day(scenario) {
-        1 => format!("one `{}` signal", scenario.on),
+    let says = match first_day(rule) {
+        1 => format!("one `{}` signal", rule.on),
         _ => says.split(", ").next().unwrap_or_default().to_owned(),
     };
-    format!("{says} on the first day, then {}: {}", rate(scenario.leak_every_millis), brings(scenario.on))
+    format!("{says} on the first day, then {}: {}", rate(rule.leak_every_millis), brings(rule.on))
 }
 
 fn rate(leak_every_millis: u64) -> String {
@@ -89,10 +89,10 @@ const fn brings(signal: SignalKind) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use projector::scenario::shipped;
+    use projector::rule::shipped;
 
     #[test]
-    fn numbers_and_words_are_those_of_the_scenario() {
+    fn numbers_and_words_are_those_of_the_rule() {
         let set = shipped();
         let said = |name: &str| in_words(set.get(name).unwrap());
         assert_eq!(
@@ -108,10 +108,10 @@ mod tests {
     }
 
     #[test]
-    fn no_placeholder_is_left_in_the_text_of_a_shipped_scenario() {
-        for scenario in shipped().iter() {
-            let said = in_words(scenario);
-            assert!(!said.contains(['{', '}']), "{}: {said}", scenario.name);
+    fn no_placeholder_is_left_in_the_text_of_a_shipped_rule() {
+        for rule in shipped().iter() {
+            let said = in_words(rule);
+            assert!(!said.contains(['{', '}']), "{}: {said}", rule.name);
         }
     }
 }

@@ -29,7 +29,7 @@ use environment::Environment;
 use events::vocabulary::shared::FlagKind;
 use futures::future::LocalBoxFuture;
 use ops_demo::programs::{Fetch, nats_server};
-use projector::scenario::{ScenarioSet, shipped};
+use projector::rule::{RuleSet, shipped};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Instant;
@@ -83,8 +83,8 @@ pub async fn run(attacks: &[&'static Attack], plan: &ClusterPlan, say: &dyn Fn(&
 }
 
 /// The shipped rules, and the experimental examples that some attacks need.
-fn rules() -> Result<ScenarioSet> {
-    let examples = ScenarioSet::read_adopted(&projector::with_released_names(include_str!(
+fn rules() -> Result<RuleSet> {
+    let examples = RuleSet::read_adopted(&projector::with_released_names(include_str!(
         "../../../../docs/examples/rules/noisy.toml"
     )));
     Ok(shipped().with(&examples.map_err(|error| anyhow::anyhow!("{error}"))?))

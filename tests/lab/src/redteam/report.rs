@@ -16,7 +16,7 @@ pub struct Report {
     /// All attacks were detected, no legitimate terminal was harmed, and attacks below a threshold raised nothing.
     pub ok: bool,
     pub attacks: Vec<Outcome>,
-    /// Every scenario in force, with its threshold.
+    /// Every rule in force, with its threshold.
     pub thresholds: Vec<Threshold>,
     pub seconds: f64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -31,7 +31,7 @@ pub struct Outcome {
     pub found: bool,
     /// See [`Attack::size`](super::Attack::size).
     pub size: u32,
-    /// Only experimental scenarios detected it, so no policy reacts.
+    /// Only experimental rules detected it, so no policy reacts.
     pub reported_only: bool,
     /// When the attack ended, the attacker had no service and no effect on others. Detection alone does not stop it.
     pub stopped: bool,
@@ -67,19 +67,19 @@ pub struct Finding {
     pub flag: FlagId,
     pub kind: FlagKind,
     pub subject: String,
-    /// The scenario that raised the flag, or `None` if a protocol check raised it.
-    pub scenario: Option<String>,
-    /// It causes no reaction, because its scenario is experimental.
+    /// The rule that raised the flag, or `None` if a protocol check raised it.
+    pub rule: Option<String>,
+    /// It causes no reaction, because its rule is experimental.
     pub reports_only: bool,
     pub evidence: Vec<LogIndex>,
     /// The participants, as `muster flag show` lists them.
     pub members: Vec<Member>,
 }
 
-/// An attack below a scenario's threshold.
+/// An attack below a rule's threshold.
 #[derive(Serialize, Debug, Clone)]
 pub struct BelowThreshold {
-    pub scenario: String,
+    pub rule: String,
     /// It raised no flag, as expected.
     pub unseen: bool,
     pub gains: String,
@@ -99,7 +99,7 @@ impl Finding {
             flag: flag.id,
             kind: flag.kind,
             subject: flag.subject.to_string(),
-            scenario: found.map(|found| found.scenario.clone()),
+            rule: found.map(|found| found.rule.clone()),
             reports_only: flag.reports_only(),
             evidence: flag.evidence.clone(),
             members: fold.members_of(flag),
@@ -122,15 +122,14 @@ impl Report {
             }
             not_held.extend(attack.harmed.iter().map(|harm| format!("{name}: {harm}")));
             let seen = attack.below.iter().filter(|below| !below.unseen);
-            not_held.extend(seen.map(|below| format!("{name} triggered `{}` too early", below.scenario)));
+            not_held.extend(seen.map(|below| format!("{name} triggered `{}` too early", below.rule)));
             if attack.found && attack.below.is_empty() && attack.no_threshold.is_none() {
                 not_held.push(format!("{name} was not run below a threshold"));
             }
         }
         let wrong = thresholds.iter().filter(|threshold| !threshold.holds);
-        not_held.extend(
-            wrong.map(|wrong| format!("`{}` does not trigger at its stated threshold", wrong.scenario)),
-        );
+        not_held
+            .extend(wrong.map(|wrong| format!("`{}` does not trigger at its stated threshold", wrong.rule)));
         Report { ok: not_held.is_empty(), attacks, thresholds, seconds, not_held }
     }
 }
@@ -165,14 +164,10 @@ impl fmt::Display for Report {
         write!(f, "{table}")?;
         let is_below = |threshold: &&Threshold| {
             let mut all = self.attacks.iter().flat_map(|attack| &attack.below);
-            all.any(|below| below.scenario == threshold.scenario)
+            all.any(|below| below.rule == threshold.rule)
         };
         for threshold in self.thresholds.iter().filter(is_below) {
-            writeln!(
-                f,
-                "attacker's gain below the threshold of `{}`: {}",
-                threshold.scenario, threshold.gains
-            )?;
+            writeln!(f, "attacker's gain below the threshold of `{}`: {}", threshold.rule, threshold.gains)?;
         }
         for what in &self.not_held {
             writeln!(f, "failed: {what}")?;
@@ -220,7 +215,7 @@ mod tests {
             victim_restricted_millis: 0,
             gained: String::new(),
             below: vec![BelowThreshold {
-                scenario: "replay".to_owned(),
+                rule: "replay".to_owned(),
                 unseen: true,
                 gains: "nothing".to_owned(),
             }],
@@ -241,8 +236,7 @@ mod tests {
     fn each_failure_is_reported() {
         let missed = Outcome { found: false, ..found() };
         let harmful = Outcome { harmed: vec!["dev_1 is restricted".to_owned()], ..found() };
-        let below =
-            vec![BelowThreshold { scenario: "replay".to_owned(), unseen: false, gains: String::new() }];
+        let below = vec![BelowThreshold { rule: "replay".to_owned(), unseen: false, gains: String::new() }];
         let early = Outcome { below, ..found() };
         let only_above = Outcome { below: Vec::new(), ..found() };
         let report = Report::judge(vec![missed, harmful, early, only_above], Vec::new(), 1.0);

@@ -4,20 +4,20 @@
 use super::{attacks, gains, service};
 use anyhow::{Result, anyhow};
 use events::vocabulary::shared::FlagKind;
-use projector::scenario::cases::{self, Case};
-use projector::scenario::{Conditions, Scenario, ScenarioSet, Status};
+use projector::rule::cases::{self, Case};
+use projector::rule::{Conditions, Rule, RuleSet, Status};
 use projector::signal::{Field, Value};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-/// The number of additional signals, each sent as soon as the scenario's counter allows it.
+/// The number of additional signals, each sent as soon as the rule's counter allows it.
 const STEADY: u32 = 100;
 
-/// The threshold of a scenario.
+/// The threshold of a rule.
 #[derive(Serialize, Debug, Clone)]
 pub struct Threshold {
-    pub scenario: String,
+    pub rule: String,
     pub raises: FlagKind,
     pub status: Status,
     /// What is counted, and by which subject.
@@ -41,21 +41,21 @@ pub struct Threshold {
 }
 
 /// Measures the thresholds of all rules in a set, in order of name.
-pub fn thresholds(set: &ScenarioSet) -> Result<Vec<Threshold>> {
-    set.iter().map(|scenario| threshold(scenario, set)).collect()
+pub fn thresholds(set: &RuleSet) -> Result<Vec<Threshold>> {
+    set.iter().map(|rule| threshold(rule, set)).collect()
 }
 
 /// Evaluates this rule in isolation, because another one may raise the same flag earlier.
-fn threshold(scenario: &Scenario, all: &ScenarioSet) -> Result<Threshold> {
-    let alone = ScenarioSet::read(&scenario.text()).map_err(|error| anyhow!("{}: {error}", scenario.name))?;
-    let (capacity, leak) = (scenario.capacity, scenario.leak_every_millis);
-    let found_by = |set: &ScenarioSet, signals: &str| -> Result<BTreeSet<String>> {
-        let tried = case(&format!("{}{signals}", prelude(scenario)))?
+fn threshold(rule: &Rule, all: &RuleSet) -> Result<Threshold> {
+    let alone = RuleSet::read(&rule.text()).map_err(|error| anyhow!("{}: {error}", rule.name))?;
+    let (capacity, leak) = (rule.capacity, rule.leak_every_millis);
+    let found_by = |set: &RuleSet, signals: &str| -> Result<BTreeSet<String>> {
+        let tried = case(&format!("{}{signals}", prelude(rule)))?
             .run(set)
-            .map_err(|why| anyhow!("{}: {why}", scenario.name))?;
-        Ok(tried.flags.iter().filter_map(|flag| Some(flag.found.as_ref()?.scenario.clone())).collect())
+            .map_err(|why| anyhow!("{}: {why}", rule.name))?;
+        Ok(tried.flags.iter().filter_map(|flag| Some(flag.found.as_ref()?.rule.clone())).collect())
     };
-    let one = facts(scenario);
+    let one = facts(rule);
     let steady = format!("{{ {one}, after = \"{leak}ms\", every = \"{leak}ms\", times = {STEADY} }}");
     let just_below = format!("{{ {one}, times = {capacity} }}, {steady}");
     let (below, also_found_by) = match capacity {
@@ -63,18 +63,18 @@ fn threshold(scenario: &Scenario, all: &ScenarioSet) -> Result<Threshold> {
         _ => (found_by(&alone, &just_below)?.is_empty(), found_by(all, &just_below)?),
     };
     let above = !found_by(&alone, &format!("{{ {one}, times = {} }}", u64::from(capacity) + 1))?.is_empty();
-    let plays = plays().filter(|(_, below)| below.contains(&scenario.name.as_str()));
+    let plays = plays().filter(|(_, below)| below.contains(&rule.name.as_str()));
     Ok(Threshold {
-        scenario: scenario.name.clone(),
-        raises: scenario.raises,
-        status: scenario.status,
-        counts: counts(scenario),
+        rule: rule.name.clone(),
+        raises: rule.raises,
+        status: rule.status,
+        counts: counts(rule),
         at_once: capacity,
         then_one_every: events::span::millis_in_words(leak),
-        per_device: scenario.share.map(|share| f64::from(share) / 10_000.0),
-        a_day: gains::first_day(scenario),
-        later_a_day: gains::later_day(scenario),
-        gains: gains::in_words(scenario),
+        per_device: rule.share.map(|share| f64::from(share) / 10_000.0),
+        a_day: gains::first_day(rule),
+        later_a_day: gains::later_day(rule),
+        gains: gains::in_words(rule),
         also_found_by,
         played_by: plays.map(|(name, _)| name).collect(),
         holds: below && above,
@@ -87,37 +87,37 @@ fn plays() -> impl Iterator<Item = (&'static str, &'static [&'static str])> {
     on_cluster.chain(service::CASES.iter().map(|case| (case.name, case.below)))
 }
 
-fn counts(scenario: &Scenario) -> String {
-    let what = match scenario.distinct {
-        Some(field) => format!("different {field}s with `{}`", scenario.on),
-        None => format!("`{}`", scenario.on),
+fn counts(rule: &Rule) -> String {
+    let what = match rule.distinct {
+        Some(field) => format!("different {field}s with `{}`", rule.on),
+        None => format!("`{}`", rule.on),
     };
-    format!("{what} by {}", scenario.group_by)
+    format!("{what} by {}", rule.group_by)
 }
 
-/// Builds a signal that the scenario counts. It always has the same group, and a new value for a field whose values
+/// Builds a signal that the rule counts. It always has the same group, and a new value for a field whose values
 /// must be distinct.
-fn facts(scenario: &Scenario) -> String {
-    let mut facts = format!("signal = \"{}\", {} = \"somebody\"", scenario.on, scenario.group_by);
-    if let Some(distinct) = scenario.distinct {
+fn facts(rule: &Rule) -> String {
+    let mut facts = format!("signal = \"{}\", {} = \"somebody\"", rule.on, rule.group_by);
+    if let Some(distinct) = rule.distinct {
         let _ = write!(facts, ", {distinct} = \"*\"");
     }
     // A rule that excepts some kinds of network counts only the signals whose network is known.
     let is_network = |(field, _): &&(Field, Vec<Value>)| *field == Field::Network;
-    if !scenario.conditions.iter().any(|it| is_network(&it))
-        && let Some((_, excepted)) = scenario.except.iter().find(is_network)
+    if !rule.conditions.iter().any(|it| is_network(&it))
+        && let Some((_, excepted)) = rule.except.iter().find(is_network)
         && let Some(kind) = ["fixed", "mobile", "hosting"]
             .into_iter()
             .find(|kind| excepted.iter().all(|value| value.to_string() != *kind))
     {
         let _ = write!(facts, ", network = \"{kind}\"");
     }
-    facts + &meeting(&scenario.conditions)
+    facts + &meeting(&rule.conditions)
 }
 
-/// The signal that must come first, if the scenario has `after`.
-fn prelude(scenario: &Scenario) -> String {
-    scenario.after.as_ref().map_or_else(String::new, |first| {
+/// The signal that must come first, if the rule has `after`.
+fn prelude(rule: &Rule) -> String {
+    rule.after.as_ref().map_or_else(String::new, |first| {
         let facts = meeting(&first.conditions);
         format!("{{ signal = \"{}\", {} = \"somebody\"{facts} }}, ", first.signal, first.same)
     })
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn every_shipped_scenario_triggers_exactly_at_its_stated_threshold() {
+    fn every_shipped_rule_triggers_exactly_at_its_stated_threshold() {
         let thresholds = shipped();
         let wrong: Vec<_> = thresholds.iter().filter(|threshold| !threshold.holds).collect();
         assert!(!thresholds.is_empty() && wrong.is_empty(), "{wrong:#?}");
@@ -168,22 +168,21 @@ mod tests {
         // `muster-bench frauds` plays the rules about billing and networks, which take months.
         let rules = crate::redteam::rules().unwrap();
         let lets_pass =
-            thresholds.iter().filter(|it| it.at_once > 0 && !rules.get(&it.scenario).unwrap().has_own_flags);
-        let missing: Vec<_> =
-            lets_pass.filter(|one| one.played_by.is_empty()).map(|one| &one.scenario).collect();
+            thresholds.iter().filter(|it| it.at_once > 0 && !rules.get(&it.rule).unwrap().has_own_flags);
+        let missing: Vec<_> = lets_pass.filter(|one| one.played_by.is_empty()).map(|one| &one.rule).collect();
         assert!(missing.is_empty(), "no attack is played below {missing:?}");
-        let is_shipped = |name: &&str| thresholds.iter().any(|one| one.scenario == **name && one.at_once > 0);
+        let is_shipped = |name: &&str| thresholds.iter().any(|one| one.rule == **name && one.at_once > 0);
         let named = plays().flat_map(|(_, below)| below);
         let unknown: Vec<_> = named.filter(|name| !is_shipped(name)).collect();
         assert!(unknown.is_empty(), "these have no threshold: {unknown:?}");
     }
 
     #[test]
-    fn no_shipped_scenario_lets_a_whole_attack_pass() {
+    fn no_shipped_rule_lets_a_whole_attack_pass() {
         let set = crate::redteam::rules().unwrap();
         for attack in attacks() {
-            for scenario in attack.below.iter().map(|name| set.get(name).unwrap()) {
-                assert!(scenario.capacity < attack.size, "`{}` misses {}", scenario.name, attack.name);
+            for rule in attack.below.iter().map(|name| set.get(name).unwrap()) {
+                assert!(rule.capacity < attack.size, "`{}` misses {}", rule.name, attack.name);
             }
         }
     }
@@ -191,7 +190,7 @@ mod tests {
     #[test]
     fn a_slow_guesser_below_one_threshold_is_detected_by_another() {
         let thresholds = shipped();
-        let one = thresholds.iter().find(|one| one.scenario == "code-guessing-source").unwrap();
+        let one = thresholds.iter().find(|one| one.rule == "code-guessing-source").unwrap();
         assert!(one.also_found_by.contains("code-guessing-slow"), "{:?}", one.also_found_by);
         assert_eq!((one.a_day, one.later_a_day), (4_331, 4_320.0));
     }

@@ -10,7 +10,7 @@ use events::vocabulary::operation::Cause;
 use events::vocabulary::rejection::RejectionReason;
 use events::vocabulary::shared::{FlagKind, Legitimacy};
 use ops_demo::attacker::Connection;
-use projector::scenario::Scenario;
+use projector::rule::Rule;
 use projector::view::{FlagSubject, HolderView};
 use projector::{Flag, Projector};
 use std::collections::BTreeSet;
@@ -83,8 +83,8 @@ impl<'a> Trial<'a> {
     }
 
     /// Splits the attack's size into the amount that the rule tolerates, and the rest.
-    pub fn split(&self, scenario: &Scenario) -> (u32, u32) {
-        let below = scenario.capacity.min(self.size());
+    pub fn split(&self, rule: &Rule) -> (u32, u32) {
+        let below = rule.capacity.min(self.size());
         (below, self.size() - below)
     }
 
@@ -114,38 +114,37 @@ impl<'a> Trial<'a> {
         self.victims.push(victim);
     }
 
-    /// A scenario in force.
-    pub fn scenario(&self, name: &str) -> Result<Scenario> {
-        let found = self.environment.read(|fold| fold.scenarios().and_then(|set| set.get(name).cloned()))?;
+    /// A rule in force.
+    pub fn rule(&self, name: &str) -> Result<Rule> {
+        let found = self.environment.read(|fold| fold.rules().and_then(|set| set.get(name).cloned()))?;
         found.with_context(|| format!("no scenario `{name}` is in force"))
     }
 
     /// Like [`Trial::is_below`], after waiting until the log contains as many rejections as the rule tolerates.
     pub async fn stays_below(
         &mut self,
-        scenario: &Scenario,
+        rule: &Rule,
         gains: impl Into<String>,
         lines: &[Connection],
         reason: RejectionReason,
     ) -> Result<()> {
-        self.until_counted(&scenario.name, self.split(scenario).0, |fold| refused(fold, lines, reason))
-            .await?;
+        self.until_counted(&rule.name, self.split(rule).0, |fold| refused(fold, lines, reason)).await?;
         self.was_refused = self.environment.read(|fold| refused(fold, lines, reason))? > 0;
-        self.is_below(scenario, gains)
+        self.is_below(rule, gains)
     }
 
     /// Waits until the log contains the nodes' rejections: `expected` messages, or fewer if the nodes treat some as
     /// late arrivals.
     pub async fn until_counted(
         &self,
-        scenario: &str,
+        rule: &str,
         expected: u32,
         counted: impl Fn(&Projector) -> u64,
     ) -> Result<()> {
         let deadline = Instant::now() + COUNTED_WITHIN;
         let (mut last, mut changed) = (0, Instant::now());
         while last < u64::from(expected) && (last == 0 || changed.elapsed() < WINDOWS_CLOSE_WITHIN) {
-            ensure!(Instant::now() < deadline, "the log contains no trace of the attack below `{scenario}`");
+            ensure!(Instant::now() < deadline, "the log contains no trace of the attack below `{rule}`");
             tokio::time::sleep(POLL).await;
             let now = self.environment.read(&counted)?;
             if now != last {
@@ -155,24 +154,16 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// Checks that the attack so far raised no flag by this scenario.
-    pub fn is_below(&mut self, scenario: &Scenario, gains: impl Into<String>) -> Result<()> {
-        let raised = self.is_found_by(scenario)?;
-        self.below.push(BelowThreshold {
-            scenario: scenario.name.clone(),
-            unseen: !raised,
-            gains: gains.into(),
-        });
+    /// Checks that the attack so far raised no flag by this rule.
+    pub fn is_below(&mut self, rule: &Rule, gains: impl Into<String>) -> Result<()> {
+        let raised = self.is_found_by(rule)?;
+        self.below.push(BelowThreshold { rule: rule.name.clone(), unseen: !raised, gains: gains.into() });
         Ok(())
     }
 
     /// Like [`Trial::is_below`], if `done` is exactly the number of steps that the rule tolerates.
-    pub fn check_at_threshold(&mut self, scenario: &Scenario, done: usize) -> Result<()> {
-        if done == scenario.capacity as usize {
-            self.is_below(scenario, gains::in_words(scenario))
-        } else {
-            Ok(())
-        }
+    pub fn check_at_threshold(&mut self, rule: &Rule, done: usize) -> Result<()> {
+        if done == rule.capacity as usize { self.is_below(rule, gains::in_words(rule)) } else { Ok(()) }
     }
 
     /// Whether the cluster detected this attack.
@@ -180,8 +171,8 @@ impl<'a> Trial<'a> {
         Ok(self.new_flags()?.iter().any(|flag| self.is_meant(flag)))
     }
 
-    pub fn is_found_by(&self, scenario: &Scenario) -> Result<bool> {
-        Ok(self.new_flags()?.iter().any(|flag| is_by(flag, &scenario.name)))
+    pub fn is_found_by(&self, rule: &Rule) -> Result<bool> {
+        Ok(self.new_flags()?.iter().any(|flag| is_by(flag, &rule.name)))
     }
 
     /// Waits until the cluster detected this attack.
@@ -189,10 +180,10 @@ impl<'a> Trial<'a> {
         self.wait_for(|flag| self.is_meant(flag)).await
     }
 
-    /// Waits until this scenario has raised a flag, and describes what the attacker gained until then.
-    pub async fn end_at(&mut self, scenario: &Scenario, gains: impl Into<String>) -> Result<()> {
-        let is_found = self.wait_for(|flag| is_by(flag, &scenario.name)).await?;
-        ensure!(is_found, "`{}` did not detect an attack of size {}", scenario.name, self.size());
+    /// Waits until this rule has raised a flag, and describes what the attacker gained until then.
+    pub async fn end_at(&mut self, rule: &Rule, gains: impl Into<String>) -> Result<()> {
+        let is_found = self.wait_for(|flag| is_by(flag, &rule.name)).await?;
+        ensure!(is_found, "`{}` did not detect an attack of size {}", rule.name, self.size());
         self.gains(gains);
         Ok(())
     }
@@ -257,8 +248,8 @@ impl<'a> Trial<'a> {
         let Some(found) = &first.found else {
             return Ok(Some("the protocol detects it, so there is no threshold".to_owned()));
         };
-        let lets_nothing_pass = self.scenario(&found.scenario)?.capacity == 0;
-        Ok(lets_nothing_pass.then(|| format!("`{}` raises a flag at the first signal", found.scenario)))
+        let lets_nothing_pass = self.rule(&found.rule)?.capacity == 0;
+        Ok(lets_nothing_pass.then(|| format!("`{}` raises a flag at the first signal", found.rule)))
     }
 
     /// Legitimate devices that were harmed, with the reason.
@@ -323,8 +314,8 @@ fn is_denied(fold: &Projector, device: &DeviceId) -> bool {
     })
 }
 
-fn is_by(flag: &Flag, scenario: &str) -> bool {
-    flag.found.as_ref().is_some_and(|found| found.scenario == scenario)
+fn is_by(flag: &Flag, rule: &str) -> bool {
+    flag.found.as_ref().is_some_and(|found| found.rule == rule)
 }
 
 fn new_flags(fold: &Projector, before: u32) -> Vec<Flag> {

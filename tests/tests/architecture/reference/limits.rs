@@ -88,9 +88,9 @@ const ROWS: &[Row] = &[
     Count(EVENTS, "UPDATE_URL_BYTES_MAX", "Offer URL, in bytes", ""),
 
     Section("Rules and approvals"),
-    Count("projector/src/rules/scenario/mod.rs", "SCENARIOS_MAX",
+    Count("projector/src/rules/rule/mod.rs", "RULES_MAX",
         "Active detection rules", "At most 64 of them with `raises`"),
-    Size(EVENTS, "SCENARIOS_BYTES_MAX", "Total size of all rules", ""),
+    Size(EVENTS, "RULES_BYTES_MAX", "Total size of all rules", ""),
     Count("projector/src/rules/policy/mod.rs", "POLICIES_MAX", "Active policies", ""),
     Size("projector/src/rules/policy/mod.rs", "TEXT_BYTES_MAX",
         "Total size of all policies", "They must also fit in one request body"),

@@ -12,7 +12,7 @@ use tests::wait::until_true;
 
 /// A user whose only role is support.
 pub(crate) const KIM: (&str, &str) = ("kim", "jobs = [\"support\"]");
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 /// Text that would be read as markup or as a button name if it were not escaped.
 const HOSTILE: &str = "<b>\"rent\"</b> & `muster case list`";
 

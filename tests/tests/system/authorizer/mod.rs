@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tests::TemporaryStage;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 fn socket_in(dir: &Path, agent: usize) -> PathBuf {
     dir.join(format!("agent-{agent}.sock"))

@@ -115,7 +115,7 @@ impl Site {
 
     pub async fn login(&self, at: usize, user: &str, password: &str) -> Client {
         let attempt = async || Ok(self.try_login("127.0.0.1", at, user, password).await);
-        ops_demo::wait::answer(&format!("{user} logs in"), Duration::from_secs(60), attempt).await.unwrap()
+        ops_demo::wait::answer(&format!("{user} logs in"), Duration::from_mins(1), attempt).await.unwrap()
     }
 }
 

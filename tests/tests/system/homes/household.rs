@@ -80,7 +80,7 @@ impl Household {
              ladder = [{ challenge = [\"otp\", \"signature\"], within = \"15m\" }, { restrict = \"30m\", again = \"double\", most = \"30d\" }]";
         fleet.adopt(&match level {
             14.. => Rules::shipped_for(level),
-            _ => Rules { scenarios: Default::default(), policies: Some(early_policy.to_owned()) },
+            _ => Rules { rules: Default::default(), policies: Some(early_policy.to_owned()) },
         });
         let mut household = Household {
             edge: Edge::new(&fleet).unwrap(),

@@ -112,7 +112,7 @@ fn the_law_fails_if_a_cluster_ignores_an_erasure() {
     assert!(world.run(steps(&[Subscribe(30), Hold("unpaid")]).iter()).is_ok());
     let license = world.books.customers[0].license.clone().unwrap();
     world.books.reasons.erase(&license.id);
-    assert!(matches!(world.check_erased_text(), Err(Stop::Broken(Law::NoErasedText, _))));
+    std::assert_matches!(world.check_erased_text(), Err(Stop::Broken(Law::NoErasedText, _)));
     let erased = Vec::from_iter(world.books.reasons.erased.iter().cloned());
     let events = world.cluster.fleet.projector().read(|state| world.log_outputs(state, &erased));
     assert!(events.iter().any(|(_, output)| output.contains(&erased[0])));

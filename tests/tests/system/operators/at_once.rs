@@ -23,9 +23,9 @@ async fn concurrent_operators_lose_no_change() {
 async fn an_edit_in_the_console_loses_no_concurrent_change() {
     let office = CuttableCluster::open().await;
     let (kim, lee) = (office.operator("kim", &[1, 2, 3]), office.operator("lee", &[2, 3]));
-    kim.json(&format!("rule add {} --skip-tests", kim.scenario_file("his")));
+    kim.json(&format!("rule add {} --skip-tests", kim.rule_file("his")));
     let browser = console::Browser::behind_a_forwarded_port(&kim).await;
-    browser.an_edit_does_not_undo_the_scenarios_of_another(&lee);
+    browser.an_edit_does_not_undo_the_rules_of_another(&lee);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,11 +101,11 @@ fn a_preview_is_shown_again(kim: &Operator, lee: &Operator) {
     assert!(kim.run("policy show").stdout.contains("[policy.hers]"));
 
     for name in ["his", "old"] {
-        kim.json(&format!("rule add {} --skip-tests", kim.scenario_file(name)));
+        kim.json(&format!("rule add {} --skip-tests", kim.rule_file(name)));
     }
-    let preview = lee.run(&format!("rule add {} --dry-run", lee.scenario_file("hers"))).stdout;
+    let preview = lee.run(&format!("rule add {} --dry-run", lee.rule_file("hers"))).stdout;
     assert!(preview.contains("tested on history from") && !preview.contains("--dry-run"), "{preview}");
-    let hers = format!("rule add {} --skip-tests", lee.scenario_file("hers"));
+    let hers = format!("rule add {} --skip-tests", lee.rule_file("hers"));
     answer_twice(kim, "rule remove old", "yes", || {
         lee.json(&hers);
     });

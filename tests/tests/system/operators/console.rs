@@ -55,7 +55,7 @@ impl Browser {
         self.send("GET", path, "")
     }
 
-    pub(super) fn an_edit_does_not_undo_the_scenarios_of_another(&self, other: &Operator) {
+    pub(super) fn an_edit_does_not_undo_the_rules_of_another(&self, other: &Operator) {
         let edited = other.run("rule show").stdout.replace("rule.his", "rule.edited");
         let form = |page: &str| {
             let since = between(page, "name=\"since\" value=\"", '"');
@@ -63,7 +63,7 @@ impl Browser {
             form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish()
         };
         let old = form(&self.get("/scenarios"));
-        other.json(&format!("rule add {} --skip-tests", other.scenario_file("meanwhile")));
+        other.json(&format!("rule add {} --skip-tests", other.rule_file("meanwhile")));
         let answer = self.send("POST", "/act/scenarios", &old);
         assert!(answer.starts_with("HTTP/1.1 307") && answer.contains("location: /scenarios"), "{answer}");
         assert!(other.run("rule show").stdout.contains("[rule.meanwhile]"));

@@ -91,8 +91,8 @@ impl Operator {
         serde_json::from_str(&ran.stdout).unwrap()
     }
 
-    /// Writes a file with one scenario of this name, which finds nothing. Returns the file's name.
-    fn scenario_file(&self, name: &str) -> String {
+    /// Writes a file with one rule of this name, which finds nothing. Returns the file's name.
+    fn rule_file(&self, name: &str) -> String {
         let rule = "on = \"fork\"\ngroup_by = \"device\"\ncapacity = 50\nleak_every = \"2h\"\nraises = \"simulator\"\n";
         write(&self.dir, name, &format!("[scenario.{name}]\n{rule}"))
     }

@@ -34,8 +34,8 @@ enum ChangeKind {
     /// Suspends or resumes a license.
     Switch,
     Order,
-    ScenarioAdded,
-    ScenarioRemoved {
+    RuleAdded,
+    RuleRemoved {
         name: String,
     },
     Policies,
@@ -110,7 +110,7 @@ async fn fault(office: &mut CuttableCluster, chance: &mut Chance) -> String {
 
 /// One operator's commands, until the end. The first half of `licenses` is changed, and the devices of the second half.
 fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], end: Instant) -> Vec<Change> {
-    let (mut changes, mut own_scenario) = (Vec::new(), None);
+    let (mut changes, mut own_rule) = (Vec::new(), None);
     while Instant::now() < end {
         let name = format!("op{number}-{}-x", changes.len());
         let license = text(&licenses[chance.index(SHARED)]["license"]);
@@ -126,13 +126,9 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
             5 | 6 => {
                 (format!("device {} {device}", ["restrict", "reinstate"][chance.index(2)]), ChangeKind::Order)
             }
-            7 | 8 => match own_scenario.take() {
-                Some(name) => {
-                    (format!("rule remove {name} --skip-tests"), ChangeKind::ScenarioRemoved { name })
-                }
-                None => {
-                    (format!("rule add {} --skip-tests", who.scenario_file(&name)), ChangeKind::ScenarioAdded)
-                }
+            7 | 8 => match own_rule.take() {
+                Some(name) => (format!("rule remove {name} --skip-tests"), ChangeKind::RuleRemoved { name }),
+                None => (format!("rule add {} --skip-tests", who.rule_file(&name)), ChangeKind::RuleAdded),
             },
             _ => (format!("policy adopt {} --skip-tests", who.policy_file(&name)), ChangeKind::Policies),
         };
@@ -148,10 +144,10 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
                 read.stdout
             );
         }
-        // The first scenario is kept until the end, and must survive everything that the other operators do.
-        let is_first = !changes.iter().any(|change: &Change| change.what == ChangeKind::ScenarioAdded);
-        if done.is_some() && what == ChangeKind::ScenarioAdded && !is_first {
-            own_scenario = Some(name.clone());
+        // The first rule is kept until the end, and must survive everything that the other operators do.
+        let is_first = !changes.iter().any(|change: &Change| change.what == ChangeKind::RuleAdded);
+        if done.is_some() && what == ChangeKind::RuleAdded && !is_first {
+            own_rule = Some(name.clone());
         }
         changes.push(Change { name, what, done });
     }
@@ -187,16 +183,16 @@ fn check_licenses_and_devices(auditor: &Operator, before: &[Value], changes: &[C
 }
 
 fn check_rules(auditor: &Operator, changes: &[Change]) {
-    let scenarios = auditor.run("rule show").stdout;
+    let rules = auditor.run("rule show").stdout;
     let mut removed = BTreeSet::new();
     for change in changes.iter().rev() {
         match &change.what {
-            ChangeKind::ScenarioRemoved { name } => {
-                assert!(change.done.is_none() || !scenarios.contains(name), "it is back: {change:?}");
+            ChangeKind::RuleRemoved { name } => {
+                assert!(change.done.is_none() || !rules.contains(name), "it is back: {change:?}");
                 removed.insert(name);
             }
-            ChangeKind::ScenarioAdded if change.done.is_some() && !removed.contains(&change.name) => {
-                assert!(scenarios.contains(&change.name), "it is lost: {change:?}");
+            ChangeKind::RuleAdded if change.done.is_some() && !removed.contains(&change.name) => {
+                assert!(rules.contains(&change.name), "it is lost: {change:?}");
             }
             _ => {}
         }

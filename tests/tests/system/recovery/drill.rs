@@ -30,7 +30,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(format!("MUSTER_DRILL_{name}")).map_or(default, |text| text.parse().unwrap())

@@ -35,7 +35,7 @@ pub(super) fn key_status(site: &Site, purpose: &str, key: u32) -> Value {
 /// Waits until the first node refuses its keyring for this cause.
 pub(super) async fn until_refused(site: &mut Site, cause: &str) -> Status {
     let has_cause = |all: &[Status]| {
-        all[0].troubles.iter().any(|it| it.code == KEYRING_REFUSED.code && it.what.contains(cause))
+        all[0].health_issues.iter().any(|it| it.code == KEYRING_REFUSED.code && it.what.contains(cause))
     };
     site.until(cause, has_cause).await.remove(0)
 }

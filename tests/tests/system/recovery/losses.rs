@@ -1,8 +1,8 @@
 //! Tests that an unmounted archive, a damaged backup or deleted segments never cause silent data loss.
 
 use super::flip_bit;
+use crate::health_issues::observer::Observer;
 use crate::released::programs::Cluster;
-use crate::troubles::observer::Observer;
 use nodes_api::health_issues::{ARCHIVE_MISSING, BACKUP_OLD};
 use serde_json::{Value, json};
 use std::fs;

@@ -150,8 +150,8 @@ pub async fn sell(api: &Api, reseller: &str) -> Option<LogIndex> {
     register_codes(api, &codes.unwrap(), None).await.ok().map(|done| done.index)
 }
 
-pub fn reports(status: &Status, trouble: &HealthIssue) -> bool {
-    status.troubles.iter().any(|it| it.code == trouble.code)
+pub fn reports(status: &Status, health_issue: &HealthIssue) -> bool {
+    status.health_issues.iter().any(|it| it.code == health_issue.code)
 }
 
 impl Site {
@@ -299,7 +299,7 @@ impl Site {
     /// Starts the stopped nodes, and waits until all are ready.
     pub async fn start(&mut self) {
         self.boot();
-        let is_ready = |status: &Status| status.troubles.iter().all(|it| it.not_ready.is_none());
+        let is_ready = |status: &Status| status.health_issues.iter().all(|it| it.not_ready.is_none());
         self.until("it is ready", |all| common_leader(all, all.len()).is_some() && all.iter().all(is_ready))
             .await;
     }
@@ -314,9 +314,10 @@ impl Site {
         self.nodes.until_all(&api, what, fit).await.unwrap()
     }
 
-    pub async fn until_all_report(&mut self, trouble: &HealthIssue) {
-        let is_reported = |all: &[Status]| all.iter().all(|status| reports(status, trouble));
-        self.until(trouble.code, |all| is_reported(all) && common_leader(all, all.len()).is_some()).await;
+    pub async fn until_all_report(&mut self, health_issue: &HealthIssue) {
+        let is_reported = |all: &[Status]| all.iter().all(|status| reports(status, health_issue));
+        self.until(health_issue.code, |all| is_reported(all) && common_leader(all, all.len()).is_some())
+            .await;
     }
 
     pub async fn until_heartbeats(&mut self) {

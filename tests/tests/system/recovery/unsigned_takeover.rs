@@ -51,7 +51,7 @@ impl Listener {
                 }
             }
         };
-        timeout(Duration::from_secs(60), search).await.unwrap()
+        timeout(Duration::from_mins(1), search).await.unwrap()
     }
 
     async fn next_claim(&self) -> Probe {

@@ -52,7 +52,7 @@ async fn one_session_survives_a_401_and_a_restart_until_the_device_is_revoked() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_open_websocket_keeps_the_session_renewed_and_tls_uses_the_time_of_the_agent() {
     let setup = Setup::new(Kind::Command, 552).await.unwrap();
-    let (authorizer, ca) = https_server(SystemTime::now() + Duration::from_secs(86_400));
+    let (authorizer, ca) = https_server(SystemTime::now() + Duration::from_hours(24));
     authorizer.state().renew_in = 1;
     setup.terminal.write("ca.pem", &ca);
     let rig = Rig::start(

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 const LIBRARY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/c");
 
 /// The fields of an answer, or `error`. Those that are false, zero or empty are left out.

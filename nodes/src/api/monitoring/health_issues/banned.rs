@@ -17,8 +17,9 @@ pub(super) fn explain_silence(found: &mut Vec<Finding>, counted: &FleetCounts) {
             (region.heard, region.silent) = (region.heard + count, region.silent.saturating_sub(*count));
         }
     }
-    let mut remove = |troubles: &[_], is_explained: bool| {
-        found.extract_if(.., |finding| is_explained && troubles.contains(&finding.trouble)).count() > 0
+    let mut remove = |health_issues: &[_], is_explained: bool| {
+        found.extract_if(.., |finding| is_explained && health_issues.contains(&finding.health_issue)).count()
+            > 0
     };
     let most =
         remove(&[&TERMINALS_REFUSED, &TERMINALS_SILENT, &HEARTBEATS_FELL], banned * 10 >= counted.silent * 9);
@@ -28,9 +29,9 @@ pub(super) fn explain_silence(found: &mut Vec<Finding>, counted: &FleetCounts) {
         1 => format!("the source {largest} is"),
         count => format!("{count} sources, mainly {largest}, are"),
     };
-    let trouble = if most { &TERMINALS_BANNED } else { &DEVICES_BANNED };
+    let health_issue = if most { &TERMINALS_BANNED } else { &DEVICES_BANNED };
     found.extend((most || some).then(|| {
-        trouble.because(format!("{banned} of {all} terminals are silent, because {sources} banned"))
+        health_issue.because(format!("{banned} of {all} terminals are silent, because {sources} banned"))
     }));
 }
 
@@ -49,7 +50,7 @@ mod tests {
                 ..FleetCounts::default()
             };
             explain_silence(&mut found, &counted);
-            found.iter().map(|finding| finding.trouble.code).collect::<Vec<_>>()
+            found.iter().map(|finding| finding.health_issue.code).collect::<Vec<_>>()
         };
         let both = || vec![HEARTBEATS_FELL.found(), DEVICES_SILENT.found()];
         assert_eq!(judged(297, 297, both()), ["TERMINALS_BANNED"]);

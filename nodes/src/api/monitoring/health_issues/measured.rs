@@ -12,11 +12,11 @@ use std::time::Duration;
 
 const DISK_LOW_BYTES: u64 = 5_000_000_000;
 /// The sync of a large snapshot may take a while.
-const FOLDER_HANGS_AFTER: Duration = Duration::from_secs(60);
+const FOLDER_HANGS_AFTER: Duration = Duration::from_mins(1);
 const WEBHOOK_WAITING_MAX: u64 = 1_000;
 const WEBHOOK_AGE_MILLIS_MAX: u64 = 5 * 60_000;
 
-pub(super) fn troubles(state: &ApiState, counted: &FleetCounts) -> Vec<Finding> {
+pub(super) fn health_issues(state: &ApiState, counted: &FleetCounts) -> Vec<Finding> {
     let deps = &state.deps;
     let mut found = Vec::new();
     let free_bytes = deps.disk_space.borrow().free_bytes;

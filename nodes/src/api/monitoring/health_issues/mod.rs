@@ -24,7 +24,7 @@ mod times;
 mod tokens;
 mod trends;
 
-use reported::troubles_in;
+use reported::health_issues_in;
 
 use super::census::FleetCounts;
 use super::status;
@@ -66,23 +66,23 @@ static INCLUDES: [(&HealthIssue, &HealthIssue); 13] = [
 
 /// Returns this node's current health issues, in the order of the list.
 pub(in crate::api) fn all(state: &ApiState, status: &Status, counted: &FleetCounts) -> Vec<Finding> {
-    let mut found = readiness::troubles(state);
-    found.extend(troubles_in(status));
-    found.extend(measured::troubles(state, counted));
+    let mut found = readiness::health_issues(state);
+    found.extend(health_issues_in(status));
+    found.extend(measured::health_issues(state, counted));
     found.extend(times::others(state, counted.ended_early));
     found.extend(keyring::others(state));
     found.extend(state.read(|projector| tokens::expiring(projector.api_tokens(), projector.stamp())));
     found.extend(authorizers::silent(&state.deps.measures.authorizers.list()));
     banned::explain_silence(&mut found, counted);
     restore::explain_silence(&mut found, status);
-    let has = |trouble: &HealthIssue| found.iter().any(|finding| finding.trouble == trouble);
+    let has = |health_issue: &HealthIssue| found.iter().any(|finding| finding.health_issue == health_issue);
     let mut included: Vec<_> =
         INCLUDES.iter().filter(|(worse, _)| has(worse)).map(|(_, lesser)| *lesser).collect();
-    if found.iter().any(|finding| finding.trouble.unready == Some(NotReadyCode::NoBus)) {
+    if found.iter().any(|finding| finding.health_issue.unready == Some(NotReadyCode::NoBus)) {
         included.push(&GATE_FAILS);
     }
-    found.retain(|finding| !included.contains(&finding.trouble));
-    found.sort_by_key(|finding| position(finding.trouble.code));
+    found.retain(|finding| !included.contains(&finding.health_issue));
+    found.sort_by_key(|finding| position(finding.health_issue.code));
     found
 }
 
@@ -91,13 +91,13 @@ pub(in crate::api) async fn watch(state: ApiState) {
     let (mut trends, mut log) = (Trends::default(), HealthIssueLog::default());
     loop {
         let counted = state.census.now(&state).await;
-        let status = status::without_troubles(&state, &counted);
-        for (trouble, what) in trends.after(Sample::of(&status, &state.deps.measures)) {
-            state.deps.measures.troubles.set(trouble, what);
+        let status = status::without_health_issues(&state, &counted);
+        for (health_issue, what) in trends.after(Sample::of(&status, &state.deps.measures)) {
+            state.deps.measures.health_issues.set(health_issue, what);
         }
         let found = all(&state, &status, &counted);
         log.follow(&found);
-        *state.last_troubles.lock() = found;
+        *state.last_health_issues.lock() = found;
         ticks::next(LOOK_EVERY).await;
     }
 }
@@ -109,25 +109,25 @@ struct HealthIssueLog(BTreeMap<&'static str, (u32, Option<String>)>);
 impl HealthIssueLog {
     fn follow(&mut self, found: &[Finding]) {
         self.0.retain(|code, (_, logged)| {
-            let lasts = found.iter().any(|finding| finding.trouble.code == *code);
+            let lasts = found.iter().any(|finding| finding.health_issue.code == *code);
             if !lasts && logged.is_some() {
-                tracing::info!(trouble = code, "the health issue is resolved");
+                tracing::info!(health_issue = code, "the health issue is resolved");
             }
             lasts
         });
-        for same in found.chunk_by(|one, other| one.trouble == other.trouble) {
-            let HealthIssue { code, severity, next_step, .. } = same[0].trouble;
+        for same in found.chunk_by(|one, other| one.health_issue == other.health_issue) {
+            let HealthIssue { code, severity, next_step, .. } = same[0].health_issue;
             let what = same.iter().map(|finding| finding.what.as_str()).collect::<Vec<_>>().join("; ");
             let (looks, logged) = self.0.entry(code).or_default();
             *looks = (*looks + 1) % LOOKS_PER_LINE;
             if *looks != LOGGED_AT_LOOK || logged.as_ref() == Some(&what) {
                 continue;
             }
-            let guide = same[0].trouble.guide();
+            let guide = same[0].health_issue.guide();
             match severity {
-                Severity::Warning => tracing::warn!(trouble = code, next_step, guide, "{what}"),
+                Severity::Warning => tracing::warn!(health_issue = code, next_step, guide, "{what}"),
                 Severity::Failure | Severity::Outage => {
-                    tracing::error!(trouble = code, next_step, guide, "{what}")
+                    tracing::error!(health_issue = code, next_step, guide, "{what}")
                 }
             }
             *logged = Some(what);

@@ -19,16 +19,17 @@ use std::time::Duration;
 const HANGS_AFTER: Duration = Duration::from_secs(5);
 
 /// Returns the health issues that make this node not ready, and all those that its components raised.
-pub fn troubles(state: &ApiState) -> Vec<Finding> {
+pub fn health_issues(state: &ApiState) -> Vec<Finding> {
     let deps = &state.deps;
     let metrics = deps.raft.metrics().borrow_watched().clone();
-    let mut found = deps.measures.troubles.raised();
+    let mut found = deps.measures.health_issues.raised();
     if state.draining.load(Ordering::Relaxed) {
         found.push(health_issues::DRAINING.found());
     }
     found.extend(hanging_disk(state));
     found.extend(against_commits(state, &metrics));
-    let has = |found: &[Finding], code| found.iter().any(|finding| finding.trouble.unready == Some(code));
+    let has =
+        |found: &[Finding], code| found.iter().any(|finding| finding.health_issue.unready == Some(code));
     let bus = deps.bus.borrow().clone();
     match bus {
         BusHealth::Refused(why) => found.push(health_issues::NATS_REFUSES.because(why)),
@@ -39,7 +40,7 @@ pub fn troubles(state: &ApiState) -> Vec<Finding> {
         BusHealth::Disconnected | BusHealth::Connected => {}
     }
     // A node that cannot commit leaves the queue group on its own, so report this only if there is no other cause.
-    if found.iter().all(|finding| finding.trouble.unready.is_none()) && !*deps.joined.borrow() {
+    if found.iter().all(|finding| finding.health_issue.unready.is_none()) && !*deps.joined.borrow() {
         found.push(health_issues::NOT_JOINED.found());
     }
     found

@@ -10,7 +10,7 @@ use projector::view::{BreakerView, RuleBreakerView};
 pub(super) const FLEET_MIN: u64 = 10;
 
 /// Derives health issues from the other fields of a status.
-pub(super) fn troubles_in(status: &Status) -> Vec<Finding> {
+pub(super) fn health_issues_in(status: &Status) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(archive) = &status.archive {
         found.extend(archive.mixed.iter().map(|why| health_issues::ARCHIVE_MIXED.because(why)));

@@ -15,12 +15,12 @@ const SOME_SILENT_MILLIS: u64 = 2 * 3_600_000;
 
 /// Removes the health issues that a restore or a fence explains, and reports the returning fleet instead.
 pub(super) fn explain_silence(found: &mut Vec<Finding>, status: &Status) {
-    let has = |trouble| found.iter().any(|finding| finding.trouble == trouble);
+    let has = |health_issue| found.iter().any(|finding| finding.health_issue == health_issue);
     let is_stopped = has(&FENCED) || has(&PREDECESSOR_RUNNING);
     let is_waiting = is_stopped || has(&RESTORE_WAITS) || has(&REHEARSAL);
     let has_stolen_keys = has(&RESTORED_WITH_STOLEN_KEYS);
     let effects = [&RESTORE_WAITS, &NO_QUORUM, &LAGGING, &LOG_STANDS_STILL, &BACKUP_OLD, &UPLOADS_STOPPED];
-    found.retain(|finding| !(is_stopped && effects.contains(&finding.trouble)));
+    found.retain(|finding| !(is_stopped && effects.contains(&finding.health_issue)));
     let returning = status.restore.as_ref().filter(|_| !is_waiting).and_then(|restore| {
         let RestoreProgress { restored_at, returned, not_returned, awaiting_code, .. } = restore;
         let all = returned + not_returned;
@@ -33,10 +33,10 @@ pub(super) fn explain_silence(found: &mut Vec<Finding>, status: &Status) {
     });
     let since = returning.as_ref().map(|(since, _)| *since).or(is_waiting.then_some(0)).unwrap_or(u64::MAX);
     found.retain(|finding| {
-        let is_one_of = |troubles: [&_; 2]| troubles.contains(&finding.trouble);
+        let is_one_of = |health_issues: [&_; 2]| health_issues.contains(&finding.health_issue);
         !(is_one_of([&TERMINALS_SILENT, &TERMINALS_REFUSED]) && since < ALL_SILENT_MILLIS
             || is_one_of([&DEVICES_SILENT, &HEARTBEATS_FELL]) && since < SOME_SILENT_MILLIS)
     });
-    found.retain(|finding| finding.trouble != &RESTORED_WITH_STOLEN_KEYS || status.restore.is_some());
+    found.retain(|finding| finding.health_issue != &RESTORED_WITH_STOLEN_KEYS || status.restore.is_some());
     found.extend(returning.filter(|_| !has_stolen_keys).map(|(_, what)| FLEET_RETURNING.because(what)));
 }

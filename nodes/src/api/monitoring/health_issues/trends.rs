@@ -136,7 +136,10 @@ mod tests {
     /// Runs `looks` checks, passing each check's number to `sample`, and returns the active codes.
     fn after(trends: &mut Trends, looks: u64, sample: impl Fn(u64) -> Sample) -> Vec<&'static str> {
         let last = (0..looks).map(|look| trends.after(sample(look))).last().unwrap();
-        last.into_iter().filter(|(_, what)| what.is_some()).map(|(trouble, _)| trouble.code).collect()
+        last.into_iter()
+            .filter(|(_, what)| what.is_some())
+            .map(|(health_issue, _)| health_issue.code)
+            .collect()
     }
 
     #[test]

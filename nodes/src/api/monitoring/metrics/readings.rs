@@ -53,7 +53,7 @@ pub(super) fn text(state: &ApiState, counted: &FleetCounts) -> Result<String, fm
     webhooks(&state.deps, &mut page);
     counters(state, &mut page);
     let (mut registry, mut text) = (measured(&state.deps.measures), String::new());
-    let found = health_issues::all(state, &status::without_troubles(state, counted), counted);
+    let found = health_issues::all(state, &status::without_health_issues(state, counted), counted);
     present(&found, &mut page, &mut registry);
     registry.register_collector(Box::new(page));
     text::encode(&mut text, &registry)?;
@@ -68,14 +68,15 @@ struct AdviceLabels {
 }
 
 fn present(found: &[Finding], page: &mut Page, registry: &mut Registry) {
-    let is_ready = found.iter().all(|finding| finding.trouble.unready.is_none());
+    let is_ready = found.iter().all(|finding| finding.health_issue.unready.is_none());
     page.gauge("node_ready", "1 if `/health/ready` passes", is_ready);
-    let of_nodes = ALL.iter().filter(|trouble| trouble.seen != Seen::FromOutside);
-    let each =
-        of_nodes.map(|trouble| (trouble.code, found.iter().any(|finding| finding.trouble == *trouble)));
+    let of_nodes = ALL.iter().filter(|health_issue| health_issue.seen != Seen::FromOutside);
+    let each = of_nodes.map(|health_issue| {
+        (health_issue.code, found.iter().any(|finding| finding.health_issue == *health_issue))
+    });
     page.gauges("trouble", "1 if this node has the given health issue; see docs/troubles.md", "code", each);
     let advice: Family<AdviceLabels, Gauge> = Family::default();
-    for HealthIssue { code, severity, next_step, .. } in found.iter().map(|finding| finding.trouble) {
+    for HealthIssue { code, severity, next_step, .. } in found.iter().map(|finding| finding.health_issue) {
         advice.get_or_create(&AdviceLabels { code, severity: severity.as_str(), next_step }).set(1);
     }
     registry.register("trouble_advice", "1 for each current health issue, with its next step", advice);

@@ -27,7 +27,7 @@ use crate::service::{DemoService, Identity, Player, Site};
 use crate::wait::poll;
 use anyhow::{Context as _, Result};
 use events::ids::DeviceId;
-use nodes_api::{AdoptScenarios, Done, endpoints};
+use nodes_api::{AdoptRules, Done, endpoints};
 use ops_present::top::PlayerGroup;
 use parking_lot::Mutex;
 use roles::ServiceRoles;
@@ -43,7 +43,7 @@ const REQUEST_BURST: u64 = 40;
 /// twenty for each zombie.
 const FLOOD_REPORTS: i64 = 4;
 /// The timeout for one step.
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The authorizer's settings. The shipped rules count usage reports, so a short report interval speeds up detection.
@@ -200,15 +200,14 @@ impl<'a> Protection<'a> {
 
 /// Adopts the shipped rules, with [`FLOOD_REPORTS`] as the only change.
 async fn shorten_zombie_rule(api: &nodes_client::Api) -> Result<()> {
-    let shipped =
-        ops_present::output::joined(projector::scenario::SHIPPED.iter().map(|file| file.text), "\n");
+    let shipped = ops_present::output::joined(projector::rule::SHIPPED.iter().map(|file| file.text), "\n");
     let mut rules: toml::Table = toml::from_str(&shipped)?;
     let capacity =
         rules.get_mut("rule").and_then(|rules| rules.get_mut("service-flood-continues")?.get_mut("capacity"));
     *capacity.context("the shipped rules have no zombie rule")? = (FLOOD_REPORTS - 1).into();
     let reason = format!("demo: the shipped rules, but floods are restricted after {FLOOD_REPORTS} reports");
-    let request = AdoptScenarios { text: toml::to_string(&rules)?, by: OPERATOR.to_owned(), reason };
-    let _: Done = until_decided(|| api.post(endpoints::ADOPT_SCENARIOS, &request)).await?;
+    let request = AdoptRules { text: toml::to_string(&rules)?, by: OPERATOR.to_owned(), reason };
+    let _: Done = until_decided(|| api.post(endpoints::ADOPT_RULES, &request)).await?;
     Ok(())
 }
 

@@ -98,7 +98,7 @@ async fn probe_node() -> Result<()> {
     let config = node_config()?;
     let readiness: Readiness = serde_json::from_slice(&ask(&config, "ready").await?.1)?;
     if let Some(issue) =
-        readiness.troubles.iter().find(|it| it.not_ready.is_some() || it.code == KEYRING_REFUSED.code)
+        readiness.health_issues.iter().find(|it| it.not_ready.is_some() || it.code == KEYRING_REFUSED.code)
     {
         bail!("{}: {}", issue.code, issue.what);
     }

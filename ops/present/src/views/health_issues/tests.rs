@@ -8,22 +8,23 @@ use projector::view::{BreakerView, Counts};
 use serde_json::json;
 
 /// One of three nodes in three regions, which all reach each other and follow node 1.
-fn status(node: u64, troubles: &[&'static HealthIssue]) -> Status {
+fn status(node: u64, health_issues: &[&'static HealthIssue]) -> Status {
     let member = |id: u64| json!({"id": id, "name": format!("node-{id}"), "region": format!("r{id}"), "address": "", "reachable": true});
-    let troubles: Vec<HealthIssueView> = troubles.iter().map(|trouble| trouble.found().into()).collect();
+    let health_issues: Vec<HealthIssueView> =
+        health_issues.iter().map(|health_issue| health_issue.found().into()).collect();
     let status = json!({
         "cluster": events::ids::ClusterId::from_bytes([1; 16]), "node": node, "name": format!("node-{node}"), "region": "",
         "version": "", "role": "follower", "leader": 1, "term": 1, "applied": 7, "stamp": 1, "digests": [],
         "automation": {"running": true}, "breaker": BreakerView::default(), "clock": {"verdict": "agrees"},
         "members": ([1, 2, 3].map(member)), "counts": Counts { burned: 20, ..Counts::default() }, "counters": {},
-        "troubles": troubles, "level": 16, "level_in_force": 16, "heartbeat_ms": 60_000, "webhook_receivers": 0,
+        "troubles": health_issues, "level": 16, "level_in_force": 16, "heartbeat_ms": 60_000, "webhook_receivers": 0,
         "distance": {}, "nats": {"connected": true}, "recent_heartbeats": {"count": 0, "within_millis": 0}, "silent": 0,
     });
     serde_json::from_value(status).unwrap()
 }
 
-fn three(troubles: [&[&'static HealthIssue]; 3]) -> Vec<Status> {
-    (1..).zip(troubles).map(|(node, troubles)| status(node, troubles)).collect()
+fn three(health_issues: [&[&'static HealthIssue]; 3]) -> Vec<Status> {
+    (1..).zip(health_issues).map(|(node, health_issues)| status(node, health_issues)).collect()
 }
 
 fn survey(statuses: Vec<Status>) -> Survey {
@@ -34,8 +35,8 @@ fn survey(statuses: Vec<Status>) -> Survey {
 
 /// The exit code, and the health issue that decides it.
 fn verdict(statuses: Vec<Status>) -> String {
-    let troubles = survey(statuses).troubles();
-    let first = troubles.first().map(|first| &first.trouble);
+    let health_issues = survey(statuses).health_issues();
+    let first = health_issues.first().map(|first| &first.health_issue);
     first.map_or_else(|| "0".to_owned(), |first| format!("{} {}", exit_code(first.severity), first.code))
 }
 
@@ -81,7 +82,7 @@ fn unreachable_nodes_are_not_mistaken_for_quorum_loss() {
         move |status: &mut Status| status.members.iter_mut().for_each(|it| it.reachable = it.id <= up_to)
     };
     assert_eq!(verdict(each(vec![status(1, &[])], reaches(1))), "3 NO_LEADER");
-    let dark = survey(each(vec![status(1, &[]), status(2, &[])], reaches(2))).troubles();
+    let dark = survey(each(vec![status(1, &[]), status(2, &[])], reaches(2))).health_issues();
     assert!(
         dark[0]
             .to_string()
@@ -93,14 +94,16 @@ fn unreachable_nodes_are_not_mistaken_for_quorum_loss() {
 fn a_health_issue_shared_by_nodes_is_one_line_and_log_facts_come_from_the_newest_node() {
     let mut statuses = three([&[&NO_ROOM], &[&NO_ROOM, &BREAKER_OPEN], &[]]);
     statuses[1].applied = 3;
-    let causes: Vec<_> = survey(statuses).troubles().iter().map(ClusterHealthIssue::cause).collect();
+    let causes: Vec<_> = survey(statuses).health_issues().iter().map(ClusterHealthIssue::cause).collect();
     assert_eq!(causes, [format!("node-1, node-2: {}", NO_ROOM.cause)]);
 }
 
 #[test]
 fn nodes_with_differing_webhook_receivers_are_grouped_by_configuration() {
     let statuses = each(three([&[]; 3]), |status| status.webhook_receivers = 7 * (status.node % 2) as u32);
-    assert!(survey(statuses).troubles()[0].cause().ends_with("differ between node-2 and node-1, node-3"));
+    assert!(
+        survey(statuses).health_issues()[0].cause().ends_with("differ between node-2 and node-1, node-3")
+    );
 }
 
 #[test]

@@ -6,7 +6,6 @@ use crate::cli::shared::options::{Global, Signature};
 use anyhow::Result;
 use clap::Args;
 use events::ids::FlagId;
-use events::vocabulary::shared::FlagKind;
 use nodes_api::{DropHeld, HeldQuery, HeldStepsAnswer, ReleaseHeld, endpoints};
 use ops_present::listing::pages;
 use ops_present::output::counted;
@@ -19,22 +18,14 @@ pub(super) struct FilterArguments {
     /// Only steps of this policy
     #[arg(long, value_name = "NAME")]
     policy: Option<String>,
-    /// Only steps caused by flags of this kind; superseded by --rule
-    #[arg(long, hide = true, value_name = "KIND")]
-    kind: Option<FlagKind>,
     /// Only steps caused by flags of this rule, such as clone
-    #[arg(long = "rule", value_name = "NAME")]
-    scenario: Option<String>,
+    #[arg(long, value_name = "NAME")]
+    rule: Option<String>,
 }
 
 impl FilterArguments {
     fn query(&self) -> HeldQuery {
-        HeldQuery {
-            policy: self.policy.clone(),
-            kind: self.kind,
-            scenario: self.scenario.clone(),
-            ..Default::default()
-        }
+        HeldQuery { policy: self.policy.clone(), rule: self.rule.clone(), ..Default::default() }
     }
 }
 

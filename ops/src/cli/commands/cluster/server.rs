@@ -20,7 +20,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_WITHIN: Duration = Duration::from_mins(1);
 /// The exit statuses of [`PROBE`].
 const NO_SYSTEMD: i32 = 80;
 const NO_PROGRAM: i32 = 81;

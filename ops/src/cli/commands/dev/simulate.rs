@@ -1,7 +1,7 @@
 //! `muster dev simulate`: injects faults into a simulated legitimate fleet to test for false positives.
 
 use crate::cli::shared::options::Global;
-use crate::cli::shared::rule_files::{policies_at, refuse_idle_among, scenarios_at};
+use crate::cli::shared::rule_files::{policies_at, refuse_idle_among, rules_at};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use nodes_client::exit;
@@ -39,7 +39,7 @@ pub(crate) struct SimulateArguments {
     terminals: u32,
     /// Rules to use: a file or a directory [default: the shipped rules]
     #[arg(long = "rules", value_name = "PATH")]
-    scenarios: Option<PathBuf>,
+    rules: Option<PathBuf>,
     /// Policies to use [default: the shipped policies]
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
@@ -49,15 +49,15 @@ pub(crate) async fn run(global: &Global, arguments: &SimulateArguments) -> Resul
     let (faults, seed, began) = (arguments.faults, arguments.seed, Instant::now());
     let terminals = arguments.terminals as usize;
     let mut rules = Rules::shipped();
-    if let Some(path) = &arguments.scenarios {
-        rules.scenarios = scenarios_at(path)?;
+    if let Some(path) = &arguments.rules {
+        rules.rules = rules_at(path)?;
     }
     if let Some(file) = &arguments.policy {
         let text = policies_at(file)?;
-        refuse_idle_among(PolicyTargets::scenarios_of(&rules.scenarios), file, &text)?;
+        refuse_idle_among(PolicyTargets::rules_of(&rules.rules), file, &text)?;
         rules.policies = Some(text);
     }
-    let is_shipped = arguments.scenarios.is_none() && arguments.policy.is_none();
+    let is_shipped = arguments.rules.is_none() && arguments.policy.is_none();
     let mut progress = Progress::counting(global.format(), true, faults);
     let simulated = tokio::task::spawn_blocking(move || {
         let report = ops_simulation::simulate(terminals, &rules, faults, seed, |done| {

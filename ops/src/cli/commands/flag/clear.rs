@@ -26,7 +26,7 @@ const FLAGS_PER_PART: usize = 64;
 #[derive(Args)]
 pub(crate) struct ClearArguments {
     /// Flag IDs (fla_…). Alternatively, use --rule, --device or --source
-    #[arg(value_name = "FLAG", conflicts_with_all = ["device", "source", "scenario"])]
+    #[arg(value_name = "FLAG", conflicts_with_all = ["device", "source", "rule"])]
     flags: Vec<FlagId>,
     #[command(flatten)]
     filter: FilterArguments,

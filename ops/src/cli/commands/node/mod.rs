@@ -154,11 +154,11 @@ async fn health(global: &Global, config: &NodeConfig, (path, is): (&str, &str)) 
 
 /// One line per health issue.
 fn reasons(ready: &Readiness) -> Vec<String> {
-    let trouble = |HealthIssueView { code, what, next_step, not_ready, .. }: &HealthIssueView| {
+    let health_issue = |HealthIssueView { code, what, next_step, not_ready, .. }: &HealthIssueView| {
         let reason = not_ready.as_ref().map(name_of).filter(|reason| reason != code);
         format!("  {}{code}: {what}; {next_step}", reason.map_or_else(String::new, |reason| reason + ": "))
     };
-    ready.troubles.iter().map(trouble).collect()
+    ready.health_issues.iter().map(health_issue).collect()
 }
 
 #[cfg(test)]
@@ -212,7 +212,7 @@ mod tests {
             leader: None,
             applied: 0,
             lag_entries: 0,
-            troubles: vec![nodes_api::health_issues::NATS_UNREACHABLE.because("refused").into()],
+            health_issues: vec![nodes_api::health_issues::NATS_UNREACHABLE.because("refused").into()],
         };
         assert!(reasons(&ready)[0].starts_with("  NO_BUS: NATS_UNREACHABLE: refused; check that"));
     }

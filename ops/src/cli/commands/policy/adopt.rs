@@ -2,7 +2,7 @@
 
 use super::{human_policies, human_policy, human_when};
 use crate::cli::shared::adoption::{
-    Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet, set_of,
+    Fields, InForce, RuleChange, changes, confirmed, human_preview, on_honest_fleet, set_of,
 };
 use crate::cli::shared::lots;
 use crate::cli::shared::options::{Global, Signature};
@@ -11,18 +11,18 @@ use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use events::time::Timestamp;
 use events::vocabulary::shared::FlagKind;
-use nodes_api::{AdoptPolicies, Done, PolicyReport, PolicyText, TryScenarios, endpoints};
+use nodes_api::{AdoptPolicies, Done, PolicyReport, PolicyText, TryRules, endpoints};
 use nodes_client::Api;
 use nodes_client::exit::{CHECK_FAILED, answered, in_words};
 use ops_present::honest_fleet::HonestFleet;
 use ops_present::output::{Format, counted, joined, line};
-use ops_present::scenarios::at;
+use ops_present::rules::at;
 use ops_present::times::past_time;
-use ops_present::views::scenarios::steps_in_words;
+use ops_present::views::rules::steps_in_words;
 use ops_simulation::Rules;
 use projector::AdoptionPreview;
 use projector::policy::{Policy, PolicyTargets};
-use projector::scenario::{BackTestReport, ScenarioSet, Status};
+use projector::rule::{BackTestReport, RuleSet, Status};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -91,7 +91,7 @@ pub(super) async fn check(global: &Global, file: &Path, offline: bool, test: &Te
         return global.print(&planned, |planned| human_policies(&planned.policies));
     }
     let api = global.api().context("to check the file without a cluster, use --offline")?;
-    let in_force = RulesInForce::read(&api).await?;
+    let in_force = InForce::read(&api).await?;
     let mut planned = plan(&api, &in_force, file, text.clone()).await?;
     planned.test(&api, &in_force, text, test).await?;
     let too_much = planned.preview.devices > planned.preview.allowed;
@@ -114,24 +114,18 @@ pub(super) async fn check(global: &Global, file: &Path, offline: bool, test: &Te
 }
 
 /// Compares a file of policies with those in force. Nothing is changed.
-async fn plan(api: &Api, in_force: &RulesInForce, file: &Path, text: String) -> Result<PolicyPlan> {
-    let scenarios = set_of(&in_force.scenarios)?;
-    refuse_idle(api, &scenarios, file, &text).await?;
+async fn plan(api: &Api, in_force: &InForce, file: &Path, text: String) -> Result<PolicyPlan> {
+    let rules = set_of(&in_force.rules)?;
+    refuse_idle(api, &rules, file, &text).await?;
     let PolicyReport { policies, preview } =
         api.look_up(endpoints::CHECK_POLICIES, &PolicyText { text }).await?;
     let before = in_force.policies.adopted.as_ref().map_or(&[][..], |adopted| &adopted.policies[..]);
-    Ok(planned(before, policies, &scenarios, preview))
+    Ok(planned(before, policies, &rules, preview))
 }
 
 impl PolicyPlan {
     /// Tests the policies with the active rules. If history cannot be tested, the adoption can still proceed.
-    async fn test(
-        &mut self,
-        api: &Api,
-        in_force: &RulesInForce,
-        text: String,
-        how: &TestArguments,
-    ) -> Result<()> {
+    async fn test(&mut self, api: &Api, in_force: &InForce, text: String, how: &TestArguments) -> Result<()> {
         if how.blind {
             return Ok(());
         }
@@ -150,9 +144,9 @@ impl PolicyPlan {
 /// Applies the current rules to the whole range, because a policy is often written for a newly adopted rule.
 async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result<BackTestReport> {
     let lately = Timestamp::from_millis(ops_present::times::now().as_millis().saturating_sub(HISTORY_MILLIS));
-    let text = (!rules.scenarios.is_empty()).then(|| rules.scenarios.text());
+    let text = (!rules.rules.is_empty()).then(|| rules.rules.text());
     let (api, asked) =
-        (api.patient(), TryScenarios { since: since.or(Some(lately)), text, policies: rules.policies });
+        (api.patient(), TryRules { since: since.or(Some(lately)), text, policies: rules.policies });
     let tested = api.post_once(endpoints::BACK_TEST, &asked);
     Ok(match since {
         Some(_) => tested.await?,
@@ -168,31 +162,30 @@ async fn on_history(api: &Api, rules: Rules, since: Option<Timestamp>) -> Result
 fn planned(
     before: &[Policy],
     policies: Vec<Policy>,
-    scenarios: &ScenarioSet,
+    rules: &RuleSet,
     preview: AdoptionPreview,
 ) -> PolicyPlan {
     let changes = changes(&fields(before), &fields(&policies));
     let answers = |policies: &[Policy], kind: &FlagKind| {
         policies
             .iter()
-            .any(|policy| !policy.simulate && policy.scenarios.is_none() && policy.flags.contains(kind))
+            .any(|policy| !policy.simulate && policy.rules.is_none() && policy.flags.contains(kind))
     };
     let is_lost = |kind: &FlagKind| answers(before, kind) && !answers(&policies, kind);
     let unanswered = FlagKind::ALL.iter().copied().filter(is_lost).collect();
-    let is_on_trial =
-        |name: &String| scenarios.get(name).is_some_and(|scenario| scenario.status == Status::Experimental);
+    let is_on_trial = |name: &String| rules.get(name).is_some_and(|rule| rule.status == Status::Experimental);
     let waits = |policy: &&Policy| {
-        !policy.simulate && policy.scenarios.as_ref().is_some_and(|names| names.iter().all(is_on_trial))
+        !policy.simulate && policy.rules.as_ref().is_some_and(|names| names.iter().all(is_on_trial))
     };
     let on_trial = policies.iter().filter(waits).map(|policy| policy.name.clone()).collect();
     PolicyPlan { policies, changes, unanswered, on_trial, preview, ..PolicyPlan::default() }
 }
 
 /// Refuses policies for rules or lots that do not exist, with file and line. Nodes refuse them, too.
-async fn refuse_idle(api: &Api, scenarios: &ScenarioSet, file: &Path, text: &str) -> Result<()> {
-    let scenarios = PolicyTargets::scenarios_of(scenarios);
+async fn refuse_idle(api: &Api, rules: &RuleSet, file: &Path, text: &str) -> Result<()> {
+    let rules = PolicyTargets::rules_of(rules);
     let lots = Some(lots::all(api).await?.lots.into_iter().map(|lot| lot.lot).collect());
-    PolicyTargets { scenarios, lots }.check(text).map_err(|error| at(file, &error))
+    PolicyTargets { rules, lots }.check(text).map_err(|error| at(file, &error))
 }
 
 /// The policies by name, with their fields formatted for display.
@@ -260,7 +253,7 @@ pub(super) async fn adopt(global: &Global, arguments: AdoptArguments) -> Result<
     let request = AdoptPolicies { text, by, reason, beyond_breaker };
     let is_json = global.format() == Format::Json;
     let planned = loop {
-        let in_force = RulesInForce::read(&api).await?;
+        let in_force = InForce::read(&api).await?;
         let mut planned = plan(&api, &in_force, &file, request.text.clone()).await?;
         // Removing policies may be urgent, so it skips the tests.
         if planned.changes.iter().any(|change| change.change != "removed") {
@@ -302,7 +295,7 @@ mod tests {
     fn a_plan_lists_changed_steps_and_flags_that_no_policy_handles_any_more() {
         let before = policy::read(&[CLONE, NOISE].concat()).unwrap();
         let now = policy::read(&CLONE.replace("24h", "48h")).unwrap();
-        let text = human_plan(&planned(&before, now, &ScenarioSet::default(), AdoptionPreview::default()));
+        let text = human_plan(&planned(&before, now, &RuleSet::default(), AdoptionPreview::default()));
         for says in [
             "changed  clone\n         step 1 restrict for 1 day → restrict for 2 days\n",
             "removed  noise\n",
@@ -314,10 +307,10 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_for_one_scenario_handles_no_other_flag_and_none_while_the_scenario_is_experimental() {
+    fn a_policy_for_one_rule_handles_no_other_flag_and_none_while_the_rule_is_experimental() {
         let rule = "on = \"fork\"\ngroup_by = \"device\"\ncapacity = 5\nleak_every = \"2h\"\nraises = \"simulator\"\n";
         let rules = format!("[scenario.tried]\n{rule}[scenario.armed]\nstatus = \"stable\"\n{rule}");
-        let rules = ScenarioSet::read(&rules).unwrap();
+        let rules = RuleSet::read(&rules).unwrap();
         let before = policy::read(CLONE).unwrap();
         let own = |name: &str, simulate: bool| {
             let text = format!(
@@ -328,11 +321,11 @@ mod tests {
         assert!(
             own("armed", false).contains("these flags would no longer be handled by any policy: clone\n")
         );
-        for (scenario, simulate, waits) in
+        for (name, simulate, waits) in
             [("tried", false, true), ("tried", true, false), ("armed", false, false)]
         {
-            let text = own(scenario, simulate);
-            assert_eq!(text.contains("policy own does nothing yet"), waits, "{scenario}, {simulate}: {text}");
+            let text = own(name, simulate);
+            assert_eq!(text.contains("policy own does nothing yet"), waits, "{name}, {simulate}: {text}");
         }
     }
 }

@@ -5,13 +5,13 @@ use crate::cli::shared::back_test_text::human_report;
 use crate::cli::shared::log_files::Files;
 use crate::cli::shared::moments::{moment, until};
 use crate::cli::shared::options::Global;
-use crate::cli::shared::rule_files::{policies_at, refuse_idle_among, refuse_idle_in, scenarios_at};
+use crate::cli::shared::rule_files::{policies_at, refuse_idle_among, refuse_idle_in, rules_at};
 use anyhow::Result;
 use clap::Args;
 use ops_replay::back_test::since;
 use ops_replay::{Moment, Span};
 use projector::policy::PolicyTargets;
-use projector::scenario::{TrialRules, shipped};
+use projector::rule::{TrialRules, shipped};
 use std::path::PathBuf;
 
 /// Back-test different rules against a log and compare the results with what happened
@@ -25,10 +25,10 @@ use std::path::PathBuf;
 pub(super) struct WhatIfArguments {
     /// Rules to test: a file, a directory, or `shipped` for this version's defaults [default: with --policy, the
     /// rules adopted in the log; otherwise shipped]
-    #[arg(long = "rules", value_name = "PATH")]
-    scenarios: Option<PathBuf>,
+    #[arg(long, value_name = "PATH")]
+    rules: Option<PathBuf>,
     /// Add the rules to those adopted in the log instead of replacing them
-    #[arg(long, requires = "scenarios")]
+    #[arg(long, requires = "rules")]
     add: bool,
     /// Policies to test: a file, or `shipped` [default: the policies adopted in the log]
     #[arg(long, value_name = "FILE")]
@@ -48,10 +48,10 @@ pub(super) struct WhatIfArguments {
 }
 
 pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -> Result<()> {
-    let WhatIfArguments { scenarios, add, policy, since: from, from_state, until, signals } = arguments;
+    let WhatIfArguments { rules, add, policy, since: from, from_state, until, signals } = arguments;
     let instead = TrialRules {
-        scenarios: match scenarios {
-            Some(path) => Some(scenarios_at(path)?),
+        rules: match rules {
+            Some(path) => Some(rules_at(path)?),
             None => policy.is_none().then(shipped),
         },
         beside: *add,
@@ -60,8 +60,8 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -
     };
     let policies = policy.as_ref().zip(instead.policies.clone());
     // Reject invalid policies now, before a long replay.
-    if let (Some((file, text)), Some(set), false) = (&policies, &instead.scenarios, *add) {
-        refuse_idle_among(PolicyTargets::scenarios_of(set), file, text)?;
+    if let (Some((file, text)), Some(set), false) = (&policies, &instead.rules, *add) {
+        refuse_idle_among(PolicyTargets::rules_of(set), file, text)?;
     }
     let until = until.unwrap_or(Moment::END);
     let report = match from.filter(|_| *from_state) {
@@ -72,7 +72,7 @@ pub(super) fn run(global: &Global, files: &Files, arguments: &WhatIfArguments) -
         refuse_idle_in(&report, file, text)?;
     }
     refuse_nothing(*from, &report)?;
-    if scenarios.is_some() && report.dropped_rules > 0 {
+    if rules.is_some() && report.dropped_rules > 0 {
         nodes_client::stderr::say(&format!(
             "note: this test dropped {} that --rules lacks; --add keeps all adopted rules",
             ops_present::output::counted(report.dropped_rules, "adopted rule")

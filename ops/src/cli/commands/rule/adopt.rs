@@ -1,7 +1,7 @@
 //! `muster rule adopt`, `add` and `remove`: previews a change to the rules, tests it if needed, and adopts it.
 
 use crate::cli::shared::adoption::{
-    FieldChange, Fields, RuleChange, RulesInForce, changes, confirmed, human_preview, on_honest_fleet, set_of,
+    FieldChange, Fields, InForce, RuleChange, changes, confirmed, human_preview, on_honest_fleet, set_of,
 };
 use crate::cli::shared::back_test::{SignalOptions, back_test, back_test_from_state};
 use crate::cli::shared::back_test_text::{fullest, human_report};
@@ -11,8 +11,8 @@ use anyhow::Result;
 use clap::Args;
 use events::time::Timestamp;
 use nodes_api::{
-    AdoptScenarios, Done, RefusalCode, ScenarioReport, ScenarioStanding, ScenarioText, ScenariosInForce,
-    TryScenarios, UNTESTED, endpoints,
+    AdoptRules, Done, RefusalCode, RuleReport, RuleStanding, RuleText, RulesInForce, TryRules, UNTESTED,
+    endpoints,
 };
 use nodes_client::Api;
 use nodes_client::exit::{in_words, refusal_of, refused};
@@ -21,12 +21,10 @@ use ops_present::exit_code::code_of;
 use ops_present::honest_fleet::HonestFleet;
 use ops_present::output::{Format, counted, joined, line, size};
 use ops_present::times::past_time;
-use ops_present::views::scenarios::{gaps, steps_in_words};
+use ops_present::views::rules::{gaps, steps_in_words};
 use ops_replay::{Moment, Span};
 use ops_simulation::Rules;
-use projector::scenario::{
-    Alteration, BackTestReport, Scenario, ScenarioSet, Status, TrialRules, TrialStart,
-};
+use projector::rule::{Alteration, BackTestReport, Rule, RuleSet, Status, TrialRules, TrialStart};
 use projector::view::FlagView;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -67,7 +65,7 @@ pub(crate) struct AdoptionArguments {
 }
 
 #[derive(Serialize)]
-struct ScenarioPlan {
+struct RulePlan {
     #[serde(skip_serializing_if = "Option::is_none")]
     back_test: Option<BackTestReport>,
     /// Why no node tested them.
@@ -77,7 +75,7 @@ struct ScenarioPlan {
     honest_fleet: Option<HonestFleet>,
     changes: Vec<RuleChange>,
     #[serde(flatten)]
-    report: ScenarioReport,
+    report: RuleReport,
     adopted: Option<Done>,
 }
 
@@ -85,12 +83,12 @@ struct ScenarioPlan {
 pub(super) async fn adopt(
     global: &Global,
     how: &AdoptionArguments,
-    change: impl Fn(ScenarioSet) -> Result<ScenarioSet>,
+    change: impl Fn(RuleSet) -> Result<RuleSet>,
 ) -> Result<()> {
     let api = global.api()?;
     loop {
-        let in_force = RulesInForce::read(&api).await?;
-        let set = change(set_of(&in_force.scenarios)?)?;
+        let in_force = InForce::read(&api).await?;
+        let set = change(set_of(&in_force.rules)?)?;
         let Some(said) = show_and_adopt(global, &api, &in_force, &set, how).await? else { continue };
         return global.print(&said, |said| match said.adopted {
             None => "nothing was adopted".to_owned(),
@@ -108,23 +106,23 @@ pub(super) async fn adopt(
 async fn show_and_adopt(
     global: &Global,
     api: &Api,
-    in_force: &RulesInForce,
-    set: &ScenarioSet,
+    in_force: &InForce,
+    set: &RuleSet,
     how: &AdoptionArguments,
-) -> Result<Option<ScenarioPlan>> {
-    let known = &in_force.scenarios;
+) -> Result<Option<RulePlan>> {
+    let known = &in_force.rules;
     let (before, text) = (set_of(known)?, set.text());
-    let report = api.look_up(endpoints::CHECK_SCENARIOS, &ScenarioText { text: text.clone() }).await?;
+    let report = api.look_up(endpoints::CHECK_RULES, &RuleText { text: text.clone() }).await?;
     let ((back_test, not_tested), honest_fleet) = match needs_test(&before, set, how) {
         Some(must) => {
-            let honest_fleet = on_honest_fleet(Rules { scenarios: set.clone(), ..in_force.rules()? });
+            let honest_fleet = on_honest_fleet(Rules { rules: set.clone(), ..in_force.rules()? });
             let (honest_fleet, history) = tokio::try_join!(honest_fleet, test(global, api, set, how, must))?;
             (history, Some(honest_fleet))
         }
         None => ((None, None), None),
     };
     let changes = changes(&fields(&before), &fields(set));
-    let said = ScenarioPlan { back_test, not_tested, honest_fleet, changes, report, adopted: None };
+    let said = RulePlan { back_test, not_tested, honest_fleet, changes, report, adopted: None };
     let is_json = global.format() == Format::Json;
     if !is_json {
         if let Some(report) = said.back_test.as_ref().filter(|_| how.dry_run) {
@@ -136,16 +134,15 @@ async fn show_and_adopt(
         return Ok(Some(said));
     }
     let Signature { by, reason } = how.signature.clone();
-    let request = AdoptScenarios { text, by, reason };
-    let adopted =
-        in_force.replace(api, endpoints::ADOPT_SCENARIOS, &request, in_force.scenarios_since()).await?;
-    Ok(adopted.map(|done| ScenarioPlan { adopted: Some(done), ..said }))
+    let request = AdoptRules { text, by, reason };
+    let adopted = in_force.replace(api, endpoints::ADOPT_RULES, &request, in_force.rules_since()).await?;
+    Ok(adopted.map(|done| RulePlan { adopted: Some(done), ..said }))
 }
 
 /// `None` if a back-test would show nothing new; otherwise, whether one is required. A rule that is removed,
 /// demoted or less sensitive needs none. For a rule that is or was experimental it is optional: either no policy
 /// acts on it yet, or its real flags are better evidence.
-fn needs_test(before: &ScenarioSet, set: &ScenarioSet, how: &AdoptionArguments) -> Option<bool> {
+fn needs_test(before: &RuleSet, set: &RuleSet, how: &AdoptionArguments) -> Option<bool> {
     if how.blind {
         return None;
     }
@@ -161,13 +158,13 @@ fn needs_test(before: &ScenarioSet, set: &ScenarioSet, how: &AdoptionArguments) 
 async fn test(
     global: &Global,
     api: &Api,
-    set: &ScenarioSet,
+    set: &RuleSet,
     how: &AdoptionArguments,
     must: bool,
 ) -> Result<(Option<BackTestReport>, Option<String>)> {
     if !how.data.is_empty() {
         let since = how.since.map(TrialStart::Time);
-        let instead = TrialRules { scenarios: Some(set.clone()), since, ..TrialRules::default() };
+        let instead = TrialRules { rules: Some(set.clone()), since, ..TrialRules::default() };
         let files = Files::of(how.data.clone(), how.keyring.clone());
         let report = match how.since.map(Moment::Time) {
             Some(since) => back_test_from_state(global, &files, instead, Span { since, until: Moment::END })?,
@@ -175,7 +172,7 @@ async fn test(
         };
         return Ok((Some(report), None));
     }
-    let asked = TryScenarios { since: how.since, text: Some(set.text()), policies: None };
+    let asked = TryRules { since: how.since, text: Some(set.text()), policies: None };
     // Send the request only once, so that only one node reads its entire log.
     let error = match api.patient().post_once(endpoints::BACK_TEST, &asked).await {
         Ok(report) => return Ok((Some(report), None)),
@@ -192,13 +189,13 @@ async fn test(
 }
 
 /// The rules by name, with their fields as they are written.
-fn fields(set: &ScenarioSet) -> BTreeMap<String, Fields> {
-    let fields = |scenario: &Scenario| {
-        let text = scenario.text();
+fn fields(set: &RuleSet) -> BTreeMap<String, Fields> {
+    let fields = |rule: &Rule| {
+        let text = rule.text();
         let fields = text.lines().filter_map(|line| line.split_once(" = "));
         fields.map(|(field, value)| (field.to_owned(), value.to_owned())).collect()
     };
-    set.iter().map(|scenario| (scenario.name.clone(), fields(scenario))).collect()
+    set.iter().map(|rule| (rule.name.clone(), fields(rule))).collect()
 }
 
 /// Whether the field is text for people, which does not affect detection.
@@ -219,7 +216,7 @@ fn by_importance(changes: &[RuleChange]) -> (Vec<RuleChange>, Vec<String>) {
 }
 
 /// Names the rules of `set` that were not replaced by their version in `offered`, with the differences in behavior.
-pub(super) fn report_kept(set: &ScenarioSet, offered: &ScenarioSet) {
+pub(super) fn report_kept(set: &RuleSet, offered: &RuleSet) {
     for mut kept in changes(&fields(set), &fields(&set.with(offered))) {
         kept.fields.retain(|field| !is_wording(field));
         let skipped =
@@ -229,13 +226,8 @@ pub(super) fn report_kept(set: &ScenarioSet, offered: &ScenarioSet) {
 }
 
 /// Everything that an operator needs to decide whether to adopt the set.
-fn human_plan(
-    said: &ScenarioPlan,
-    known: &ScenariosInForce,
-    set: &ScenarioSet,
-    how: &AdoptionArguments,
-) -> String {
-    let ScenarioPlan { back_test, not_tested, honest_fleet, changes, report, .. } = said;
+fn human_plan(said: &RulePlan, known: &RulesInForce, set: &RuleSet, how: &AdoptionArguments) -> String {
+    let RulePlan { back_test, not_tested, honest_fleet, changes, report, .. } = said;
     let mut text = String::new();
     let (detailed, reworded) = by_importance(changes);
     for change in &detailed {
@@ -275,9 +267,9 @@ fn human_plan(
 /// Describes one rule: what changed, what it detects, and the resulting actions.
 fn human_change(
     RuleChange { name, change, fields }: &RuleChange,
-    now: Option<&Scenario>,
-    known: &ScenariosInForce,
-    said: &ScenarioPlan,
+    now: Option<&Rule>,
+    known: &RulesInForce,
+    said: &RulePlan,
 ) -> String {
     let mut text = format!("{change:<8} {name}");
     if let Some(now) = now {
@@ -293,7 +285,7 @@ fn human_change(
     fields.iter().for_each(|field| more(field.to_string()));
     let unknown = said.report.unknown_names.get(name).map(Vec::as_slice).unwrap_or_default();
     unknown.iter().for_each(|who| more(format!("unknown        {who}")));
-    let tested = said.back_test.iter().flat_map(|test| &test.scenarios).find(|hits| hits.scenario == *name);
+    let tested = said.back_test.iter().flat_map(|test| &test.rules).find(|hits| hits.rule == *name);
     if let Some(full) = said.report.bytes_when_full.get(name).filter(|bytes| **bytes > 0) {
         let used =
             tested.map_or_else(String::new, |hits| format!("{} on history, ", size(hits.memory.bytes)));
@@ -317,17 +309,16 @@ fn human_change(
             "on history     flags: {}, {:.1} per day; devices: {}, with a license: {}",
             hits.raised, hits.per_day, hits.devices, hits.licensed
         ));
-        let is_new = |flag: &&FlagView| flag.found.as_ref().is_some_and(|found| found.scenario == *name);
+        let is_new = |flag: &&FlagView| flag.found.as_ref().is_some_and(|found| found.rule == *name);
         let test = said.back_test.iter().flat_map(|test| &test.gained).filter(is_new);
         test.take(FOUND_SHOWN).for_each(|flag| {
             let says = flag.says().unwrap_or_else(|| flag.subject.to_string());
             more(format!("               {}: {says}", flag.raised_at));
         });
     }
-    let so_far = known.scenarios.iter().find(|so_far| so_far.name == *name && so_far.raised > 0);
-    if let Some(ScenarioStanding {
-        raised, open, devices, licensed, confirmed, cleared, answered_by, ..
-    }) = so_far
+    let so_far = known.rules.iter().find(|so_far| so_far.name == *name && so_far.raised > 0);
+    if let Some(RuleStanding { raised, open, devices, licensed, confirmed, cleared, answered_by, .. }) =
+        so_far
     {
         more(format!("in 30 days     flags: {raised}, confirmed: {confirmed}, false positives: {cleared}"));
         more(format!("open now       flags: {open}; devices: {devices}, with a license: {licensed}"));
@@ -350,10 +341,10 @@ mod tests {
     const RULE: &str = "on = \"code_refused\"\ngroup_by = \"source\"\ncapacity = 5\nleak_every = \"2h\"\n\
                         raises = \"code_bruteforce\"\n";
 
-    fn set(rules: &[(&str, &str)]) -> ScenarioSet {
+    fn set(rules: &[(&str, &str)]) -> RuleSet {
         let rule =
             |(name, status): &(&str, &str)| format!("[scenario.{name}]\nstatus = \"{status}\"\n{RULE}");
-        ScenarioSet::read(&rules.iter().map(rule).collect::<String>()).unwrap()
+        RuleSet::read(&rules.iter().map(rule).collect::<String>()).unwrap()
     }
 
     fn how() -> AdoptionArguments {
@@ -369,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_back_test_is_required_only_for_an_untried_stable_scenario() {
+    fn a_back_test_is_required_only_for_an_untried_stable_rule() {
         let before = set(&[("a", "stable"), ("b", "experimental")]);
         for (what, rules, needed) in [
             ("a rule is removed", &[("b", "experimental")][..], None),
@@ -390,13 +381,13 @@ mod tests {
     }
 
     #[test]
-    fn the_preview_puts_changed_behavior_before_new_and_reworded_scenarios() {
+    fn the_preview_puts_changed_behavior_before_new_and_reworded_rules() {
         let before = set(&["b", "c", "d", "e", "z"].map(|name| (name, "stable")));
-        let edit = |old: &Scenario| {
-            Scenario { says: "reworded".into(), capacity: if old.name == "z" { 9 } else { 5 }, ..old.clone() }
+        let edit = |old: &Rule| {
+            Rule { says: "reworded".into(), capacity: if old.name == "z" { 9 } else { 5 }, ..old.clone() }
                 .text()
         };
-        let now = ScenarioSet::read(&before.iter().map(edit).collect::<String>())
+        let now = RuleSet::read(&before.iter().map(edit).collect::<String>())
             .unwrap()
             .with(&set(&[("a", "stable")]));
         let (detailed, reworded) = by_importance(&changes(&fields(&before), &fields(&now)));
@@ -408,7 +399,7 @@ mod tests {
     #[test]
     fn demoting_a_noisy_rule_warns_that_its_open_flags_still_trigger_actions() {
         let (before, now) = (set(&[("a", "stable"), ("b", "stable")]), set(&[("a", "experimental")]));
-        let standing = |name: &str| ScenarioStanding {
+        let standing = |name: &str| RuleStanding {
             memory: Default::default(),
             missing_facts: Vec::new(),
             name: name.into(),
@@ -429,9 +420,9 @@ mod tests {
             answered_by: vec!["noisy-source".into()],
             precision: Some(0.1),
         };
-        let scenarios = vec![standing("a"), standing("b")];
-        let known = ScenariosInForce { adopted: None, scenarios, proven: Vec::new(), allowed: Vec::new() };
-        let report = ScenarioReport {
+        let rules = vec![standing("a"), standing("b")];
+        let known = RulesInForce { adopted: None, rules, proven: Vec::new(), allowed: Vec::new() };
+        let report = RuleReport {
             bytes_when_full: BTreeMap::new(),
             answered_by: [("a".to_owned(), Vec::new())].into(),
             idle_policies: vec!["own".into()],
@@ -440,7 +431,7 @@ mod tests {
             preview: AdoptionPreview::default(),
         };
         let changes = changes(&fields(&before), &fields(&now));
-        let said = ScenarioPlan {
+        let said = RulePlan {
             back_test: None,
             not_tested: None,
             honest_fleet: None,

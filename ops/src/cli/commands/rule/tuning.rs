@@ -1,27 +1,26 @@
 //! Tells rules that an operator has tuned from the unmodified defaults of any release.
 
 use projector::released::Released as _;
-use projector::scenario::{Scenario, ScenarioSet, shipped};
+use projector::rule::{Rule, RuleSet, shipped};
 
 /// The rules that releases up to 0.3.0 shipped, and that are now examples.
 #[allow(clippy::expect_used, reason = "a test reads this constant text")]
-pub(super) fn former_defaults() -> ScenarioSet {
-    ScenarioSet::read_adopted(&projector::with_released_names(include_str!(
+pub(super) fn former_defaults() -> RuleSet {
+    RuleSet::read_adopted(&projector::with_released_names(include_str!(
         "../../../../../docs/examples/rules/noisy.toml"
     )))
     .expect("the examples are valid")
 }
 
 /// The names of the active rules that are not a default of this version or an earlier one.
-pub(super) fn tuned(active: &ScenarioSet) -> Vec<String> {
+pub(super) fn tuned(active: &RuleSet) -> Vec<String> {
     let defaults = shipped();
-    let is_tuned =
-        |scenario: &&Scenario| defaults.get(&scenario.name) != Some(*scenario) && !scenario.is_released();
-    active.iter().filter(is_tuned).map(|scenario| scenario.name.clone()).collect()
+    let is_tuned = |rule: &&Rule| defaults.get(&rule.name) != Some(*rule) && !rule.is_released();
+    active.iter().filter(is_tuned).map(|rule| rule.name.clone()).collect()
 }
 
 /// The names of the active rules that are unmodified defaults of a release, and are no longer shipped.
-pub(super) fn withdrawn(active: &ScenarioSet) -> Vec<String> {
+pub(super) fn withdrawn(active: &RuleSet) -> Vec<String> {
     let defaults = shipped();
     active
         .iter()
@@ -39,7 +38,7 @@ mod tests {
     use std::path::PathBuf;
 
     /// The defaults of each recorded release, as its cluster adopted them at its start.
-    fn recorded_defaults() -> Vec<ScenarioSet> {
+    fn recorded_defaults() -> Vec<RuleSet> {
         let releases = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/released")).unwrap();
         let defaults = |cluster: PathBuf| {
             let keyring = read_keyring(&cluster.join("keyring.json")).unwrap();
@@ -49,7 +48,7 @@ mod tests {
                 Event::ScenariosAdopted(adopted) => Some(adopted.text),
                 _ => None,
             });
-            ScenarioSet::read_adopted(&adopted.last().unwrap()).unwrap()
+            RuleSet::read_adopted(&adopted.last().unwrap()).unwrap()
         };
         let clusters = releases.map(|release| release.unwrap().path().join("files/cluster"));
         clusters.filter(|cluster| cluster.exists()).map(defaults).collect()
@@ -66,11 +65,8 @@ mod tests {
                 .map(|one| format!("rule {} {}", one.name, one.digest()))
                 .collect();
             assert!(missing.is_empty(), "add to released-defaults.txt:\n{}", missing.join("\n"));
-            let edited = Scenario { capacity: 77, ..defaults.get("forgery").unwrap().clone() };
-            assert_eq!(
-                tuned(&defaults.with(&ScenarioSet::read_adopted(&edited.text()).unwrap())),
-                ["forgery"]
-            );
+            let edited = Rule { capacity: 77, ..defaults.get("forgery").unwrap().clone() };
+            assert_eq!(tuned(&defaults.with(&RuleSet::read_adopted(&edited.text()).unwrap())), ["forgery"]);
         }
     }
 }

@@ -152,10 +152,10 @@ pub(super) fn encode_customer_decision(
         return None;
     }
     let record = step.state.record_mut(handle);
-    Some(record.incidents.contest.encode_customer_decision(flagged_at, step.index))
+    Some(record.incidents.dispute.encode_customer_decision(flagged_at, step.index))
 }
 
 /// Before feature level 15, a placeholder replaced the challenge to mark the likely owner.
 pub(super) fn encode_likely_owner(step: &mut Step<'_>, handle: DeviceHandle) {
-    step.state.record_mut(handle).incidents.contest.encode_likely_owner(step.now, step.index);
+    step.state.record_mut(handle).incidents.dispute.encode_likely_owner(step.now, step.index);
 }

@@ -37,14 +37,14 @@ impl Step<'_> {
         for handle in self.state.handles() {
             let row = self.state.row(handle);
             let login = row.places.stay().map(|stay| (stay, row.last_heard));
-            let is_contested = self.state.is_contested(handle);
+            let is_disputed = self.state.is_disputed(handle);
             let copied_until = self.last_sign_of_copy(handle).map(|last| last.plus_millis(RESERVED_MILLIS));
             let now = self.now;
             self.change_addresses(handle, |known| {
                 known.upgrade();
                 let Some(((network, since), until)) = login else { return };
                 // The last login may have been a copy's, and then only proofs can make its network a home.
-                let is_doubtful = is_contested || Some(since) <= copied_until;
+                let is_doubtful = is_disputed || Some(since) <= copied_until;
                 if is_doubtful && known.is_empty() {
                     *known = known.with_login(network, now, now);
                     known.restart_candidates();
@@ -54,7 +54,7 @@ impl Step<'_> {
             });
             self.limit_code_reservation(handle);
             self.keep_rekey_cooldown(handle);
-            if is_contested {
+            if is_disputed {
                 self.upgrade_dispute(handle);
             }
         }
@@ -100,7 +100,7 @@ impl Step<'_> {
         if is_reviewed {
             self.change_course(handle, |course| course.is_enforced_by_person = true);
         } else if !self.state.ownership(handle).spares_primary() {
-            self.dismiss_contest(handle, "its restriction may have stopped the owner");
+            self.dismiss_dispute(handle, "its restriction may have stopped the owner");
         }
     }
 }

@@ -32,7 +32,7 @@ pub const LIVE_PATH: &str = "/live.ts";
 pub const FILM_PATH: &str = "/film.ts";
 const FILM_BYTES: u32 = 1 << 30;
 const SOCKET: &str = "agent.sock";
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_WITHIN: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, Serialize)]
 #[serde(rename_all = "snake_case")]

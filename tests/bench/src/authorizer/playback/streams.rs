@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 const OPENED_AT_ONCE: usize = 200;
-const OPEN_WITHIN: Duration = Duration::from_secs(60);
+const OPEN_WITHIN: Duration = Duration::from_mins(1);
 /// Lets adaptive buffers grow before a client stops reading.
 const READ_BEFORE_STALL_BYTES: u64 = 1 << 20;
 

@@ -13,14 +13,14 @@ use protocol::envelope::SuiteSet;
 use std::time::Duration;
 
 /// How long the copy waits.
-const LATER: Duration = Duration::from_secs(2 * 3_600);
+const LATER: Duration = Duration::from_hours(2);
 /// The number of clock steps. Both terminals send a heartbeat after each step.
 const STEPS: usize = 8;
 /// Together, the steps exceed the time that the shipped policy allows for answering a challenge.
-const STEP: Duration = Duration::from_secs(5 * 60);
+const STEP: Duration = Duration::from_mins(5);
 /// The time allowed for the activation code or an operator to decide between terminals that a challenge cannot tell
 /// apart.
-const DECIDES_WITHIN: Duration = Duration::from_secs(24 * 3_600);
+const DECIDES_WITHIN: Duration = Duration::from_hours(24);
 
 pub async fn at_once(trial: &mut Trial<'_>) -> Result<()> {
     let lot = trial.environment.lot(1).await?;

@@ -49,10 +49,10 @@ pub async fn leaked_lot_secret(trial: &mut Trial<'_>) -> Result<()> {
     }
     let line = trial.environment.line().await?;
     let key = lot.burned.lot_firmware.lot_secret.tamper_key(lot.burned.lot);
-    let scenario = trial.scenario("lot-records-altered")?;
+    let rule = trial.rule("lot-records-altered")?;
     trial.begin()?;
     for (number, terminal) in lot.burned.terminals.iter().enumerate() {
-        if number == scenario.capacity as usize {
+        if number == rule.capacity as usize {
             let named: Vec<_> = lot.burned.terminals[..number].iter().map(|t| t.record).collect();
             let flagged = |fold: &Projector| {
                 let flag = |record| fold.open_flag(FlagKind::Tamper, &FlagSubject::Record(record));
@@ -60,8 +60,8 @@ pub async fn leaked_lot_secret(trial: &mut Trial<'_>) -> Result<()> {
             };
             let gains =
                 format!("{number} flagged records for operators to review; their terminals keep working");
-            trial.until_counted(&scenario.name, scenario.capacity, flagged).await?;
-            trial.is_below(&scenario, gains)?;
+            trial.until_counted(&rule.name, rule.capacity, flagged).await?;
+            trial.is_below(&rule, gains)?;
         }
         let mut random = [0; 16];
         OsEntropy.fill(&mut random);
@@ -76,5 +76,5 @@ pub async fn leaked_lot_secret(trial: &mut Trial<'_>) -> Result<()> {
     }
     // The reports are accepted. They have an effect only if a terminal is harmed, which the trial checks.
     trial.set_refused(true);
-    trial.end_at(&scenario, "flags on records; their terminals keep working").await
+    trial.end_at(&rule, "flags on records; their terminals keep working").await
 }

@@ -13,7 +13,7 @@ const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 /// The attacker buys used terminals whose owners kept their licenses, and then persuades support to transfer other
 /// customers' licenses to them.
 pub async fn moved_to_one_address(trial: &mut Trial<'_>) -> Result<()> {
-    let scenario = trial.scenario("licenses-moved-to-one-address")?;
+    let rule = trial.rule("licenses-moved-to-one-address")?;
     let bought = trial.size() as usize;
     let lot = trial.environment.lot(3 * bought as u32).await?;
     let town = trial.environment.line().await?;
@@ -30,15 +30,12 @@ pub async fn moved_to_one_address(trial: &mut Trial<'_>) -> Result<()> {
     }
     trial.begin()?;
     for (number, (from, to)) in customers.into_iter().zip(used).enumerate() {
-        trial.check_at_threshold(&scenario, number)?;
+        trial.check_at_threshold(&rule, number)?;
         trial.uses(to);
         move_license(trial, from, to).await?;
     }
     trial
-        .end_at(
-            &scenario,
-            format!("{bought} licenses that others paid for, until an operator moves them back"),
-        )
+        .end_at(&rule, format!("{bought} licenses that others paid for, until an operator moves them back"))
         .await
 }
 

@@ -35,14 +35,14 @@ pub async fn replay_after_rekey(trial: &mut Trial<'_>) -> Result<()> {
 
 /// Sends replays just below the threshold, and then more.
 async fn replay(trial: &mut Trial<'_>, captured: &[CapturedHeartbeat]) -> Result<()> {
-    let scenario = trial.scenario("replay")?;
-    let (lines, (below, rest)) = (trial.environment.lines(1).await?, trial.split(&scenario));
+    let rule = trial.rule("replay")?;
+    let (lines, (below, rest)) = (trial.environment.lines(1).await?, trial.split(&rule));
     trial.begin()?;
     lines[0].replay(captured, below as usize).await?;
     let gains = format!("{below} heartbeats are replayed, and none is counted");
-    trial.stays_below(&scenario, gains, &lines, Replayed).await?;
+    trial.stays_below(&rule, gains, &lines, Replayed).await?;
     lines[0].replay(captured, rest as usize).await?;
-    trial.end_at(&scenario, "nothing: replayed messages are rejected").await
+    trial.end_at(&rule, "nothing: replayed messages are rejected").await
 }
 
 /// Waits until some acknowledged heartbeats of a terminal have been captured.
@@ -55,35 +55,33 @@ pub async fn forged_tags(trial: &mut Trial<'_>) -> Result<()> {
     let victim = trial.environment.town.get(2).context("there are only two legitimate terminals")?.device;
     let genuine = capture(trial, victim).await?;
     let genuine = &genuine.first().context("nothing was captured")?.payload;
-    let scenario = trial.scenario("forgery")?;
+    let rule = trial.rule("forgery")?;
     let lines = trial.environment.lines(1).await?;
     trial.begin()?;
-    let (below, rest) = trial.split(&scenario);
+    let (below, rest) = trial.split(&rule);
     let forged =
         |count: u32| (0..count).map(|number| [&genuine[..genuine.len() - 4], &number.to_le_bytes()].concat());
     lines[0].send(victim, UpKind::Heartbeat, forged(below)).await?;
     let gains = format!("{below} forged messages cost the nodes one decryption each, and the victim nothing");
-    trial.stays_below(&scenario, gains, &lines, NotAuthentic).await?;
+    trial.stays_below(&rule, gains, &lines, NotAuthentic).await?;
     lines[0].send(victim, UpKind::Heartbeat, forged(rest)).await?;
-    trial.end_at(&scenario, "nothing: the impersonated device is not affected").await
+    trial.end_at(&rule, "nothing: the impersonated device is not affected").await
 }
 
 pub async fn downgrade(trial: &mut Trial<'_>) -> Result<()> {
-    let scenario = trial.scenario("downgrade")?;
+    let rule = trial.rule("downgrade")?;
     let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
     let lines = trial.environment.lines(1).await?;
     terminal.start(&lines[0]).await?;
     terminal.offered = RETIRED;
     trial.begin()?;
-    let (below, rest) = trial.split(&scenario);
+    let (below, rest) = trial.split(&rule);
     for _ in 0..below {
         terminal.resume(&lines[0]).await?;
     }
-    trial
-        .stays_below(&scenario, "no session: the nodes never accept a retired suite", &lines, Downgrade)
-        .await?;
+    trial.stays_below(&rule, "no session: the nodes never accept a retired suite", &lines, Downgrade).await?;
     for _ in 0..rest {
         terminal.resume(&lines[0]).await?;
     }
-    trial.end_at(&scenario, "nothing: no session begins with a retired suite").await
+    trial.end_at(&rule, "nothing: no session begins with a retired suite").await
 }

@@ -11,9 +11,9 @@ use protocol::envelope::SuiteSet;
 use std::time::Duration;
 
 /// Longer than the time that a terminal has for a challenge.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(20 * 60);
+const ANSWERS_WITHIN: Duration = Duration::from_mins(20);
 /// How long the terminals are in use at home before their copies start.
-const LIVED_FOR: Duration = Duration::from_secs(8 * 24 * 3_600);
+const LIVED_FOR: Duration = Duration::from_hours(192);
 /// After this many heartbeats, a terminal is certain to have received its challenge.
 const BEATS_UNTIL_TOLD: u32 = 3;
 
@@ -50,20 +50,20 @@ async fn line_of(trial: &Trial<'_>, terminal: &ScriptedTerminal, machine: u8) ->
 
 /// The originals are off, so only the address shows that these are copies.
 pub async fn one_address(trial: &mut Trial<'_>) -> Result<()> {
-    let scenario = trial.scenario("simulator-forks")?;
-    let below = scenario.capacity as usize;
+    let rule = trial.rule("simulator-forks")?;
+    let below = rule.capacity as usize;
     let mut pairs = pairs(trial, 30).await?;
     trial.begin()?;
     for (number, Pair { copy, .. }) in pairs.iter_mut().enumerate() {
         if number == below {
             let gains = format!("{below} simulated terminals behind one address, each suspect for a day");
-            trial.is_below(&scenario, gains)?;
+            trial.is_below(&rule, gains)?;
         }
         let line = line_of(trial, copy, 60).await?;
         copy.resume(&line).await?;
         copy.beat(&line).await?;
     }
-    trial.end_at(&scenario, "use of the licenses, on machines that were never provisioned").await
+    trial.end_at(&rule, "use of the licenses, on machines that were never provisioned").await
 }
 
 /// A few copies are enough, if their originals were in use elsewhere for a week.
@@ -76,12 +76,8 @@ pub async fn among_others(trial: &mut Trial<'_>) -> Result<()> {
 }
 
 /// The machine shares the address `network` with `neighbors` legitimate terminals.
-async fn play_old_copies(
-    trial: &mut Trial<'_>,
-    scenario: &str,
-    (network, neighbors): (u8, u32),
-) -> Result<()> {
-    let scenario = trial.scenario(scenario)?;
+async fn play_old_copies(trial: &mut Trial<'_>, rule: &str, (network, neighbors): (u8, u32)) -> Result<()> {
+    let rule = trial.rule(rule)?;
     let (town, machine) = (trial.environment.later_line().await?, trial.environment.later_line().await?);
     let mut copies = Vec::new();
     for (mut first, home) in used_lot(trial).await?.into_iter().zip(100..) {
@@ -98,17 +94,17 @@ async fn play_old_copies(
     }
     trial.begin()?;
     for (number, copy) in copies.iter_mut().enumerate() {
-        trial.check_at_threshold(&scenario, number)?;
+        trial.check_at_threshold(&rule, number)?;
         trial.environment.connects_from(copy.device, network).await?;
         copy.resume(&machine).await?;
         copy.beat(&machine).await?;
     }
-    trial.end_at(&scenario, "use of the licenses, on machines that were never provisioned").await
+    trial.end_at(&rule, "use of the licenses, on machines that were never provisioned").await
 }
 
 /// The cluster does not learn the address of a connection that uses a shop's password.
 pub async fn one_source(trial: &mut Trial<'_>) -> Result<()> {
-    let scenario = trial.scenario("simulator-source")?;
+    let rule = trial.rule("simulator-source")?;
     let (town, line) = (trial.environment.line().await?, trial.environment.line().await?);
     let mut copies = Vec::new();
     for mut first in used_lot(trial).await? {
@@ -116,16 +112,16 @@ pub async fn one_source(trial: &mut Trial<'_>) -> Result<()> {
     }
     trial.begin()?;
     for (number, copy) in copies.iter_mut().enumerate() {
-        trial.check_at_threshold(&scenario, number)?;
+        trial.check_at_threshold(&rule, number)?;
         copy.resume(&line).await?;
         copy.beat(&line).await?;
     }
-    trial.end_at(&scenario, "use of the licenses, on machines that were never provisioned").await
+    trial.end_at(&rule, "use of the licenses, on machines that were never provisioned").await
 }
 
 /// The records are genuine and their codes are paid for. Only the components that are allowed to differ are different.
 pub async fn other_hardware(trial: &mut Trial<'_>) -> Result<()> {
-    let (new, any) = (trial.scenario("simulator-new-boards")?, trial.scenario("simulator-hardware")?);
+    let (new, any) = (trial.rule("simulator-new-boards")?, trial.rule("simulator-hardware")?);
     let terminals = used_lot(trial).await?;
     trial.begin()?;
     for (number, mut terminal) in terminals.into_iter().enumerate() {
@@ -142,11 +138,11 @@ pub async fn other_hardware(trial: &mut Trial<'_>) -> Result<()> {
 
 /// Each copy is detected individually, because its original is also online. Their shared address links them.
 pub async fn beside_originals(trial: &mut Trial<'_>) -> Result<()> {
-    let scenario = trial.scenario("simulator-clones")?;
+    let rule = trial.rule("simulator-clones")?;
     let mut pairs = pairs(trial, 40).await?;
     trial.begin()?;
     for (number, Pair { first, copy, at_home }) in pairs.iter_mut().enumerate() {
-        trial.check_at_threshold(&scenario, number)?;
+        trial.check_at_threshold(&rule, number)?;
         let line = line_of(trial, copy, 62).await?;
         copy.resume(&line).await?;
         copy.beat(&line).await?;
@@ -154,20 +150,20 @@ pub async fn beside_originals(trial: &mut Trial<'_>) -> Result<()> {
         first.beat(at_home).await?;
         first.beat(at_home).await?;
     }
-    trial.end_at(&scenario, "use of the licenses, until each clone is restricted").await
+    trial.end_at(&rule, "use of the licenses, until each clone is restricted").await
 }
 
 /// Each copy has its own address, and the originals stay in use. Each pair is flagged as a clone, and together they
 /// implicate their lot.
 pub async fn spread(trial: &mut Trial<'_>) -> Result<()> {
-    let scenario = trial.scenario("lot-leaks")?;
-    let below = scenario.capacity as usize;
+    let rule = trial.rule("lot-leaks")?;
+    let below = rule.capacity as usize;
     let mut pairs = pairs(trial, 30).await?;
     trial.begin()?;
     for (number, Pair { first, copy, at_home }) in pairs.iter_mut().enumerate() {
         if number == below {
             let gains = format!("{below} clones of one lot: each is detected individually");
-            trial.is_below(&scenario, gains)?;
+            trial.is_below(&rule, gains)?;
         }
         let line = trial.environment.line_at_gate(copy, network(70 + u8::try_from(number)?)).await?;
         copy.resume(&line).await?;
@@ -177,12 +173,12 @@ pub async fn spread(trial: &mut Trial<'_>) -> Result<()> {
         first.beat(at_home).await?;
         copy.beat(&line).await?;
     }
-    trial.end_at(&scenario, "use of the licenses, until each clone is restricted").await
+    trial.end_at(&rule, "use of the licenses, until each clone is restricted").await
 }
 
 /// An operator challenges all of them. They receive the challenge but cannot answer it.
 pub async fn without_proof(trial: &mut Trial<'_>) -> Result<()> {
-    let scenario = trial.scenario("simulator-unproven")?;
+    let rule = trial.rule("simulator-unproven")?;
     let (mut simulated, line) = (used_lot(trial).await?, trial.environment.later_line().await?);
     for terminal in &mut simulated {
         terminal.offered = SuiteSet::ALL.with_abilities(ANSWERS_CHALLENGES);
@@ -190,11 +186,11 @@ pub async fn without_proof(trial: &mut Trial<'_>) -> Result<()> {
         terminal.start(&line).await?;
     }
     trial.begin()?;
-    let (few, others) = simulated.split_at_mut(trial.split(&scenario).0 as usize);
+    let (few, others) = simulated.split_at_mut(trial.split(&rule).0 as usize);
     fail_challenges(trial, few, &line).await?;
-    trial.is_below(&scenario, gains::in_words(&scenario))?;
+    trial.is_below(&rule, gains::in_words(&rule))?;
     fail_challenges(trial, others, &line).await?;
-    trial.end_at(&scenario, "use of the licenses, on terminals that are marked as suspect").await
+    trial.end_at(&rule, "use of the licenses, on terminals that are marked as suspect").await
 }
 
 async fn fail_challenges(

@@ -11,9 +11,9 @@ use ops_demo::attacker::{Connection, ScriptedTerminal};
 use std::time::Duration;
 
 /// Longer than the time after which a terminal counts as silent.
-const SILENT_FOR: Duration = Duration::from_secs(50 * 60);
+const SILENT_FOR: Duration = Duration::from_mins(50);
 /// The time in which the slow attacker changes region eight times.
-const EIGHT_MOVES_TAKE: Duration = Duration::from_secs(8 * 11 * 60);
+const EIGHT_MOVES_TAKE: Duration = Duration::from_mins(88);
 /// Terminals that send concurrently.
 const AT_ONCE: usize = 20;
 
@@ -48,20 +48,20 @@ pub async fn silence(trial: &mut Trial<'_>) -> Result<()> {
 
 /// First, exactly as many terminals go silent as the rule tolerates, and then a few more.
 pub async fn silence_of_many(trial: &mut Trial<'_>) -> Result<()> {
-    let scenario = trial.scenario("silence-of-source")?;
+    let rule = trial.rule("silence-of-source")?;
     let all = trial.size();
     let mut terminals = trial.environment.lot(all).await?.all_scripted()?;
     let line = trial.environment.later_line().await?;
 
     trial.begin()?;
     terminals.iter().for_each(|terminal| trial.uses(terminal.device));
-    let below = trial.split(&scenario).0 as usize;
+    let below = trial.split(&rule).0 as usize;
     speak(&line, &mut terminals[..below]).await?;
     trial.environment.pass(SILENT_FOR).await?;
-    trial.is_below(&scenario, gains::in_words(&scenario))?;
+    trial.is_below(&rule, gains::in_words(&rule))?;
     speak(&line, &mut terminals).await?;
     trial.environment.pass(SILENT_FOR).await?;
-    trial.end_at(&scenario, "offline use of the terminals, until their license tokens expire").await
+    trial.end_at(&rule, "offline use of the terminals, until their license tokens expire").await
 }
 
 /// Terminals without a session activate first.
@@ -88,8 +88,8 @@ pub async fn region_teleport_slowly(trial: &mut Trial<'_>) -> Result<()> {
 }
 
 /// `pause` follows every eighth move.
-async fn teleport(trial: &mut Trial<'_>, scenario: &str, pause: Option<Duration>) -> Result<()> {
-    let scenario = trial.scenario(scenario)?;
+async fn teleport(trial: &mut Trial<'_>, rule: &str, pause: Option<Duration>) -> Result<()> {
+    let rule = trial.rule(rule)?;
     let away: RegionName = "away".parse()?;
     let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
     let lines = [trial.environment.line().await?, trial.environment.line_in(&away).await?];
@@ -99,16 +99,16 @@ async fn teleport(trial: &mut Trial<'_>, scenario: &str, pause: Option<Duration>
     for moves in 1..=trial.size() as usize {
         terminal.beat(&lines[moves % 2]).await?;
         // A move is counted only once the terminal has returned.
-        trial.check_at_threshold(&scenario, moves - 1)?;
+        trial.check_at_threshold(&rule, moves - 1)?;
         if let Some(pause) = pause.filter(|_| moves % 8 == 0) {
             trial.environment.be_down(pause).await?;
         }
     }
-    trial.end_at(&scenario, "use of one license in two places, but not at once").await
+    trial.end_at(&rule, "use of one license in two places, but not at once").await
 }
 
 pub async fn firmware_rollback(trial: &mut Trial<'_>) -> Result<()> {
-    let scenario = trial.scenario("firmware-lowered-again")?;
+    let rule = trial.rule("firmware-lowered-again")?;
     let mut terminal = trial.environment.lot(1).await?.scripted(0)?;
 
     let line = trial.environment.line_at_gate(&terminal, network(21)).await?;
@@ -123,16 +123,14 @@ pub async fn firmware_rollback(trial: &mut Trial<'_>) -> Result<()> {
         }
         Ok(())
     };
-    let (below, rest) = trial.split(&scenario);
+    let (below, rest) = trial.split(&rule);
     for _ in 0..below {
         set_back(&mut terminal).await?;
     }
-    trial.is_below(
-        &scenario,
-        format!("{below} boots of old firmware: each is reported, but no action follows"),
-    )?;
+    trial
+        .is_below(&rule, format!("{below} boots of old firmware: each is reported, but no action follows"))?;
     for _ in 0..rest {
         set_back(&mut terminal).await?;
     }
-    trial.end_at(&scenario, "older firmware that is not below an update's minimum version").await
+    trial.end_at(&rule, "older firmware that is not below an update's minimum version").await
 }

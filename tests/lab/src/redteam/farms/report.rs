@@ -24,7 +24,7 @@ pub struct FarmsReport {
     pub share_of_terminals: f64,
     pub by_origin: BTreeMap<Origin, Share>,
     /// Farm counts by the rule that detected them first.
-    pub by_scenario: BTreeMap<String, u64>,
+    pub by_rule: BTreeMap<String, u64>,
     /// The median time to detection, in hours since the farm's first terminal started. Missed farms are excluded.
     pub median_hours: Option<u64>,
     /// The number of legitimate sites in each world. `terminals` is the number of their terminals.
@@ -54,7 +54,7 @@ pub struct Share {
 impl FarmsReport {
     #[allow(clippy::cast_precision_loss, reason = "nobody plays 2^52 farms")]
     pub(super) fn of(seed: u64, town: &Town, worlds: Vec<FarmOutcome>) -> Self {
-        let (mut by_origin, mut by_scenario) = (BTreeMap::<Origin, Share>::new(), BTreeMap::new());
+        let (mut by_origin, mut by_rule) = (BTreeMap::<Origin, Share>::new(), BTreeMap::new());
         let (mut hours, mut wrong) = (Vec::new(), Vec::new());
         let (mut terminals, mut named) = (0, 0);
         for world in &worlds {
@@ -67,8 +67,8 @@ impl FarmsReport {
             if let Some(found) = &world.found {
                 share.found += 1;
                 hours.push(found.after_hours);
-                let by = found.scenario.clone().unwrap_or_else(|| "the protocol".to_owned());
-                *by_scenario.entry(by).or_default() += 1;
+                let by = found.rule.clone().unwrap_or_else(|| "the protocol".to_owned());
+                *by_rule.entry(by).or_default() += 1;
             }
             wrong.extend(world.wrong.iter().cloned());
         }
@@ -86,7 +86,7 @@ impl FarmsReport {
             share,
             share_of_terminals: part(named, terminals),
             by_origin,
-            by_scenario,
+            by_rule,
             median_hours: hours.get(hours.len() / 2).copied(),
             places: town.places.len(),
             terminals: town.honest.len(),
@@ -109,13 +109,13 @@ impl fmt::Display for FarmsReport {
             );
         }
         write!(f, "{table}")?;
-        for (scenario, farms) in &self.by_scenario {
-            writeln!(f, "first detected by {scenario}: {farms}")?;
+        for (rule, farms) in &self.by_rule {
+            writeln!(f, "first detected by {rule}: {farms}")?;
         }
         let mut wrong = BTreeMap::<_, u64>::new();
-        for WrongFinding { kind, scenario, is_victim, .. } in &self.wrong {
+        for WrongFinding { kind, rule, is_victim, .. } in &self.wrong {
             let whom = if *is_victim { "sites whose terminals were copied" } else { "other subjects" };
-            *wrong.entry((kind, scenario.as_deref().unwrap_or("the protocol"), whom)).or_default() += 1;
+            *wrong.entry((kind, rule.as_deref().unwrap_or("the protocol"), whom)).or_default() += 1;
         }
         for ((kind, by, whom), findings) in wrong {
             writeln!(f, "false positives: {findings} {kind} flags by {by} on {whom}")?;

@@ -9,7 +9,7 @@ use events::ids::{GATE, SourceId};
 use events::time::DAY_MILLIS;
 use events::vocabulary::{Event, PoliciesAdopted, ScenariosAdopted};
 use ops_simulation::Chance;
-use projector::{Outcome, policy, scenario};
+use projector::{Outcome, policy, rule};
 use std::ops::Range;
 
 /// The number of sites of each type, and the range of terminals per site. Each site has one address.
@@ -200,10 +200,10 @@ fn burn(log: &mut Log, plan: &LogPlan) -> Result<Vec<Terminal>> {
     let (by, reason) = (BY.to_owned(), "as a new cluster does".to_owned());
     let policies =
         PoliciesAdopted { text: policy::SHIPPED.to_owned(), by: by.clone(), reason: reason.clone() };
-    let scenarios = ScenariosAdopted { text: scenario::shipped().text(), by, reason };
+    let rules = ScenariosAdopted { text: rule::shipped().text(), by, reason };
     let level = events::vocabulary::LevelRaised { level: projector::SNAPSHOT_VERSION };
     log.commit(&[factory::cluster(plan).into(), level.into()])?;
-    log.commit(&[policies.into(), scenarios.into()])?;
+    log.commit(&[policies.into(), rules.into()])?;
     for lot in 0..LOTS {
         log.commit(&factory::lot_and_station(plan, lot))?;
     }

@@ -43,7 +43,7 @@ pub struct WrongFinding {
     pub seed: u64,
     pub kind: FlagKind,
     pub subject: String,
-    pub scenario: Option<String>,
+    pub rule: Option<String>,
     /// Whether the flag is on the address of a site whose terminals the farm copied.
     pub is_victim: bool,
 }
@@ -52,8 +52,8 @@ pub struct WrongFinding {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FarmFinding {
     pub kind: FlagKind,
-    /// The scenario that raised the flag, or `None` if a protocol check raised it.
-    pub scenario: Option<String>,
+    /// The rule that raised the flag, or `None` if a protocol check raised it.
+    pub rule: Option<String>,
     /// The time from the start of the farm's first terminal to the flag.
     pub after_hours: u64,
 }
@@ -105,7 +105,7 @@ pub(super) fn play(town: &Town, seed: u64) -> Result<FarmOutcome> {
     let of_each = about_farm.iter().filter(|_| named.len() == devices.len()).max_by_key(|flag| flag.raised);
     let found = of_all.or(of_each).map(|flag| FarmFinding {
         kind: flag.kind,
-        scenario: flag.found.as_ref().map(|found| found.scenario.clone()),
+        rule: flag.found.as_ref().map(|found| found.rule.clone()),
         after_hours: flag.raised_at.millis_since(started) / 3_600_000,
     });
     Ok(FarmOutcome {
@@ -161,7 +161,7 @@ impl WrongFinding {
             seed,
             kind: flag.kind,
             subject: flag.subject.to_string(),
-            scenario: flag.found.as_ref().map(|found| found.scenario.clone()),
+            rule: flag.found.as_ref().map(|found| found.rule.clone()),
             is_victim: matches!(&flag.subject, FlagSubject::Address(network) if victims.contains(network)),
         }
     }

@@ -1,4 +1,4 @@
-//! Attackers who know the rules. Each causes exactly as many report entries as one scenario tolerates, and then stops.
+//! Attackers who know the rules. Each causes exactly as many report entries as one rule tolerates, and then stops.
 
 use super::legitimate::Legitimate;
 use super::people::Owner;
@@ -10,7 +10,7 @@ use super::{START, Script};
 use authorizer::decision::{FairQueue, QueueLimits};
 use events::ids::DeviceId;
 use events::vocabulary::authorizer::UsageKind;
-use projector::scenario::shipped;
+use projector::rule::shipped;
 use projector::view::FlagSubject;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -52,7 +52,7 @@ const PROBES: [(&str, Abuse); 8] = [
 ];
 
 /// The rules that are tested just below their thresholds.
-pub(super) const SCENARIOS: [&str; PROBES.len()] = {
+pub(super) const RULES: [&str; PROBES.len()] = {
     let (mut names, mut at) = ([""; PROBES.len()], 0);
     while at < PROBES.len() {
         names[at] = PROBES[at].0;
@@ -62,7 +62,7 @@ pub(super) const SCENARIOS: [&str; PROBES.len()] = {
 };
 
 struct Probe {
-    scenario: &'static str,
+    rule: &'static str,
     capacity: usize,
     abuse: Abuse,
     terminals: Range<usize>,
@@ -78,7 +78,7 @@ pub(super) struct BelowThresholds(Vec<Probe>);
 impl BelowThresholds {
     pub fn new(layout: &mut Layout) -> Self {
         let rules = shipped();
-        let probe = |(scenario, abuse)| {
+        let probe = |(rule, abuse)| {
             let (terminals, guests) = match abuse {
                 Abuse::Flood | Abuse::Search => (1, 0),
                 Abuse::Share | Abuse::ShareAfterCode => (1, 5),
@@ -89,20 +89,10 @@ impl BelowThresholds {
             let mut players = vec![Player::on(terminals.start, layout.home(terminals.start))];
             let proofs = || if abuse == Abuse::Share { Proofs::None } else { Proofs::Agent(terminals.start) };
             players.extend((0..guests).map(|number| Player::new(proofs(), layout.ipv4(), number)));
-            let capacity = rules.get(scenario).map_or(0, |scenario| scenario.capacity as usize);
+            let capacity = rules.get(rule).map_or(0, |rule| rule.capacity as usize);
             let (machine, owner) = (layout.ipv4(), Owner::default());
             let queue = FairQueue::new(QueueLimits { capacity: 16, waiting: 1_000, waiting_per_device: 32 });
-            Probe {
-                scenario,
-                capacity,
-                abuse,
-                terminals,
-                machine,
-                players,
-                owner,
-                is_at_threshold: false,
-                queue,
-            }
+            Probe { rule, capacity, abuse, terminals, machine, players, owner, is_at_threshold: false, queue }
         };
         BelowThresholds(PROBES.into_iter().map(probe).collect())
     }
@@ -161,7 +151,7 @@ impl Probe {
         self.players.iter_mut().for_each(|player| player.stream(world));
     }
 
-    /// The number of report entries that count toward the scenario's fullest bucket.
+    /// The number of report entries that count toward the rule's fullest bucket.
     fn counted(&self, world: &World) -> usize {
         let own: BTreeSet<DeviceId> =
             self.terminals.clone().map(|terminal| world.fleet.device(terminal)).collect();
@@ -191,7 +181,7 @@ impl Script for BelowThresholds {
         self.0.iter().any(|probe| !probe.is_at_threshold) && world.second < DEADLINE
     }
 
-    /// These subjects may be flagged by a scenario with a lower threshold.
+    /// These subjects may be flagged by a rule with a lower threshold.
     fn suspects(&self, world: &World) -> Vec<FlagSubject> {
         self.0.iter().flat_map(|probe| probe.subjects(world)).collect()
     }
@@ -200,15 +190,14 @@ impl Script for BelowThresholds {
         let (flags, tally) = (world.flags(), Tally::of(self.0.iter().flat_map(|probe| &probe.players)));
         (outcome.requests, outcome.served) = (tally.sent, tally.served);
         for probe in &self.0 {
-            let (Probe { scenario, capacity, .. }, counted) = (probe, probe.counted(world));
+            let (Probe { rule, capacity, .. }, counted) = (probe, probe.counted(world));
             outcome.require(
                 counted == *capacity,
-                &format!("`{scenario}` got {counted} entries instead of {capacity}"),
+                &format!("`{rule}` got {counted} entries instead of {capacity}"),
             );
             let subjects = probe.subjects(world);
-            let is_raised =
-                flags.iter().any(|flag| flag.rule == *scenario && subjects.contains(&flag.subject));
-            outcome.require(!is_raised, &format!("`{scenario}` raised a flag below its threshold"));
+            let is_raised = flags.iter().any(|flag| flag.rule == *rule && subjects.contains(&flag.subject));
+            outcome.require(!is_raised, &format!("`{rule}` raised a flag below its threshold"));
         }
         outcome.note = format!("ran just below {} scenarios", self.0.len());
     }

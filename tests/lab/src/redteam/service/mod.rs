@@ -155,7 +155,7 @@ pub static CASES: [ServiceCase; 17] = [
         |layout| Box::new(Cloning::new(layout, Tactic::Borrow)),
     ),
     ServiceCase {
-        below: &below::SCENARIOS,
+        below: &below::RULES,
         ..attack(
             "service-below-thresholds",
             &[],

@@ -81,7 +81,7 @@ impl Layout {
 #[derive(Clone)]
 pub(super) struct StableFlag {
     pub subject: FlagSubject,
-    /// The scenario that raised the flag, or the flag kind if a protocol check raised it.
+    /// The rule that raised the flag, or the flag kind if a protocol check raised it.
     pub rule: String,
     pub second: u32,
 }
@@ -270,7 +270,7 @@ impl World {
     pub fn flags(&self) -> Vec<StableFlag> {
         let stable = |flag: &Flag| StableFlag {
             subject: flag.subject.clone(),
-            rule: flag.found.as_ref().map_or_else(|| flag.kind.to_string(), |found| found.scenario.clone()),
+            rule: flag.found.as_ref().map_or_else(|| flag.kind.to_string(), |found| found.rule.clone()),
             second: u32::try_from(flag.raised_at.millis_since(self.began) / 1_000).unwrap_or(u32::MAX),
         };
         self.fleet

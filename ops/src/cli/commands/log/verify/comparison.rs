@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// An idle cluster writes an entry every second, and a small one makes a digest every 64 entries.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+const WAIT_MAX: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A log's files show that an entry is committed only once later entries follow it.
 const ENTRIES_AFTER: LogIndex = 4;

@@ -74,5 +74,5 @@ pub(super) fn converts_mixed_plans(state: &WorkingState) -> bool {
 
 /// Before feature level 15, a disputed device accepted a top-up only from its primary terminal.
 pub(super) fn tops_up_only_at_primary(state: &WorkingState, handle: DeviceHandle) -> bool {
-    !state.has_level(features::HOME_NETWORKS) && state.is_contested(handle)
+    !state.has_level(features::HOME_NETWORKS) && state.is_disputed(handle)
 }

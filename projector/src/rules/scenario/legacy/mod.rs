@@ -1,4 +1,0 @@
-//! Scenarios as readers of earlier feature levels can parse them.
-
-mod level_10;
-mod level_11;
