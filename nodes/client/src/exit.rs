@@ -98,13 +98,6 @@ pub fn refusal_details(error: &anyhow::Error) -> Option<&Refusal> {
     find(error)?.details.as_deref()
 }
 
-/// Whether the request failed because the nodes that answered lack its route or one of its fields.
-#[must_use]
-pub fn is_unsupported(error: &anyhow::Error) -> bool {
-    find(error)
-        .is_some_and(|coded| coded.code == UNREACHABLE && coded.message.contains(crate::answer::OLDER_NODE))
-}
-
 /// Separates a cluster refusal, as a message, from other errors, for callers that continue after a refusal.
 pub fn catch_refusal<T>(answer: anyhow::Result<T>) -> anyhow::Result<Result<T, String>> {
     match answer {

@@ -190,12 +190,12 @@ async fn a_reissued_license_gets_a_new_code_and_used_or_mistyped_codes_are_refus
     let body = json!({ "code": fresh(), "reason": "lost its state" });
     let reissued = sold.done("reissue", &body).await;
     assert!(!reissued.duplicate);
-    assert!(matches!(reissued.license.moves[0].what, LicenseMove::Reissued { .. }));
+    std::assert_matches!(reissued.license.moves[0].what, LicenseMove::Reissued { .. });
     assert!(sold.done("reissue", &body).await.duplicate);
 
     let issue = json!({
         "batch": CodeBatchId::from_bytes([9; 8]),
-        "plan": { "name": "basic", "entitlements": [], "term_seconds": 0, "lease_seconds": 60 },
+        "plan": { "name": "basic", "entitlements": [], "term_seconds": 0, "lease_seconds": 3600 },
         "reseller": "corner shop",
         "codes": [fresh()],
     });

@@ -15,7 +15,7 @@ use super::networks::Network;
 use super::subscription::ChangeDetail;
 use super::update::ActiveRollout;
 use crate::parallel::DoAll;
-use crate::rules::scenario::ScenarioSet;
+use crate::rules::rule::RuleSet;
 use crate::vocabulary::FlagClass;
 use crate::vocabulary::subject::FlagSubject;
 use crate::vocabulary::{DirectiveView, LicenseMove, LicenseState};
@@ -24,7 +24,7 @@ use events::ids::{
     StationId,
 };
 use events::vocabulary::operation::Cause;
-use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
+use events::vocabulary::shared::{Legitimacy, OperationKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -52,8 +52,6 @@ pub(crate) struct Index {
     pub flags: BTreeMap<FlagId, u32>,
     pub flags_of: BTreeMap<FlagSubject, Vec<u32>>,
     pub open_flags: BTreeMap<(FlagClass, FlagSubject), u32>,
-    /// The number of open flags of each kind.
-    pub open_flags_count: BTreeMap<FlagKind, u32>,
     pub open_flags_by_rule: BTreeMap<String, u32>,
     /// By log index and ordinal of the command.
     pub operations: BTreeMap<(LogIndex, u16), u32>,
@@ -75,8 +73,8 @@ pub(crate) struct Index {
     pub rollouts: BTreeMap<RolloutId, u32>,
     /// Rollouts that have not ended.
     pub active_rollouts: BTreeMap<u32, ActiveRollout>,
-    /// The scenarios in force, parsed from the adopted text.
-    pub scenarios: Option<Arc<ScenarioSet>>,
+    /// The rules in force, parsed from the adopted text.
+    pub rules: Option<Arc<RuleSet>>,
     pub keyed_writes: KnownWrites,
     pub reactions: ReactionIndex,
 }
@@ -140,7 +138,7 @@ impl Index {
         for (at, what) in state.moves.numbered() {
             index.add_move(at, what);
         }
-        index.scenarios = state.read_scenarios();
+        index.rules = state.read_rules();
         for (at, rollout) in state.rollouts.numbered() {
             index.rollouts.insert(rollout.id(), at);
             if let Some(offer) = rollout.offer().filter(|_| rollout.is_active()) {
@@ -194,14 +192,12 @@ impl Index {
 
     pub(crate) fn open_flag(&mut self, flag: &Flag, at: u32) {
         self.open_flags.insert((flag.class(), flag.subject.clone()), at);
-        Index::recount(&mut self.open_flags_count, None, Some(flag.kind));
         Index::recount(&mut self.open_flags_by_rule, None, Some(flag.rule().to_owned()));
     }
 
     pub(crate) fn close_flag(&mut self, flag: &Flag) {
         if self.open_flags.remove(&(flag.class(), flag.subject.clone())).is_some() {
             Index::recount(&mut self.open_flags_by_rule, Some(flag.rule().to_owned()), None);
-            Index::recount(&mut self.open_flags_count, Some(flag.kind), None);
         }
     }
 

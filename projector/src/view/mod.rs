@@ -38,9 +38,9 @@ pub mod reasons;
 mod resellers;
 mod restore;
 mod retention;
+mod rule;
 pub(crate) mod rule_facts;
-mod scenario;
-pub(crate) mod scenario_test;
+pub(crate) mod rule_test;
 mod shop_warning;
 mod undo;
 mod unknown_names;
@@ -55,7 +55,7 @@ pub use crate::state::audit::CHANGES_KEPT_PER_NAME;
 pub use crate::state::billing::CATALOG_PLANS_MAX;
 pub use crate::state::checkpoints::CheckpointView;
 pub use crate::state::ledger::LEDGER_ENTRIES_MAX;
-pub use crate::vocabulary::subject::{FlagSubject, TypedId};
+pub use crate::vocabulary::subject::FlagSubject;
 pub use crate::vocabulary::{
     BreakerPeriod, BulkChangeStatus, CodeKind, LicenseMove, LicenseOperation, LicenseState, LostPeriod,
     RolloutEnding, RolloutStatus, SessionStart,
@@ -82,7 +82,7 @@ pub use month_report::{Delays, FindingCounts, MonthReport, ReportRow};
 pub use resellers::QuotaView;
 pub use restore::RestoreProgress;
 pub use retention::{CustomerRecords, ExpiryPreview};
-pub use scenario::{AdoptionView, AllowanceView, Member, ObservationView, ScenarioFinding};
+pub use rule::{AdoptionView, AllowanceView, Member, ObservationView, RuleFinding};
 pub use shop_warning::shop_advice;
 pub use usage::{CROWD_MIN, SessionSeen, SessionSurvey};
 pub use viewer::{Payer, Viewer};

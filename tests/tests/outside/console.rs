@@ -93,11 +93,11 @@ async fn cloned(stage: &Stage) -> [DeviceId; 2] {
 }
 
 async fn restricted(stage: &Stage, clone: DeviceId) {
-    let deadline = Instant::now() + Duration::from_secs(120);
+    let deadline = Instant::now() + Duration::from_mins(2);
     loop {
         let found: DeviceDetail = stage.cluster.api.get(&format!("/v1/devices/{clone}")).await.unwrap();
         if found.summary.legitimacy == Legitimacy::Restricted {
-            assert!(found.flags.iter().any(|flag| flag.kind == FlagKind::Clone), "{found:?}");
+            assert!(found.flags.iter().any(|flag| flag.raises == Some(FlagKind::Clone)), "{found:?}");
             return;
         }
         assert!(Instant::now() < deadline, "nobody restricts the clone: {found:?}");
@@ -211,7 +211,7 @@ async fn held(stage: &Stage) -> DeviceId {
     let _: Done = api.post("/v1/breaker/trip", &json!({ "by": "ada", "reason": "a test" })).await.unwrap();
     let (home, _) = stage.agents.first().unwrap();
     let _copy = home.copy_to(&stage.dir.join("copy"), &stage.users[GATE]).unwrap().run().unwrap();
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     while api.get::<HeldPage>("/v1/operations/held").await.unwrap().count == 0 {
         assert!(Instant::now() < deadline, "the breaker holds no step");
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -226,7 +226,7 @@ async fn a_step_held_by_the_circuit_breaker_is_listed_with_the_cases_and_release
     let device = held(&staged.stage).await;
     // A report includes it regardless of the age of its flag.
     let since = ops_present::moment::Moment::END;
-    let report = ops_present::views::report::read(&staged.stage.cluster.api, since, false).await.unwrap();
+    let report = ops_present::views::report::read(&staged.stage.cluster.api, since).await.unwrap();
     assert!(report.found.iter().any(|found| found.held > 0), "{:?}", report.found);
     let address = console_of(&staged.stage).await;
     let origin = address.split("/enter").next().unwrap();

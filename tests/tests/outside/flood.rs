@@ -18,7 +18,7 @@ async fn a_flood_of_cases_shows_what_they_have_in_common_and_is_decided_in_bulk(
     let origin = address.split("/enter").next().unwrap();
     let mut browser = Browser::open();
     browser.go(&address);
-    for (filter, has_items) in [("rule=clone", true), ("kind=clone", true), ("rule=trial-chain", false)] {
+    for (filter, has_items) in [("rule=clone", true), ("rule=trial-chain", false)] {
         browser.go(&format!("{origin}/cases?{filter}"));
         assert_eq!(browser.ask("document.querySelector('.cases tbody tr') !== null"), has_items, "{filter}");
     }
@@ -58,7 +58,7 @@ async fn a_stopped_rule_has_one_form_that_one_click_settles() {
     let _: Done =
         cluster.api.post("/v1/breaker/reset", &json!({ "by": "ada", "reason": "a test" })).await.unwrap();
     let group = async || Ok(cluster.api.get::<FlagGroups>("/v1/flag-groups").await?.groups.pop());
-    ops_demo::wait::answer("the rule trips", Duration::from_secs(60), group).await.unwrap();
+    ops_demo::wait::answer("the rule trips", Duration::from_mins(1), group).await.unwrap();
     let mut browser = Browser::open();
     browser.go(&console_with(cluster.api.clone()).await);
     browser.follow("#attacks a[href='/cases?rule=clone']");

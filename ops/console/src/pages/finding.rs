@@ -22,7 +22,7 @@ use nodes_api::{FlagDetail, endpoints};
 use nodes_client::Api;
 use ops_present::output::{counted, thousands};
 use projector::EscalationView;
-use projector::scenario::default_title;
+use projector::rule::default_title;
 use projector::view::advice::Advice;
 use projector::view::{DeviceSummary, FlagDecision, FlagSubject, FlagView, ObservationView};
 
@@ -226,7 +226,7 @@ pub(super) fn facts(FlagDetail { flag, right, .. }: &FlagDetail, now: Timestamp)
         dd {
             @match &flag.found {
                 None => "a built-in check",
-                Some(found) => { "rule " a.id href={ "/scenarios#rule-" (found.scenario) } { (found.scenario) } @if found.reports_only { " (experimental: no automated action)" } }
+                Some(found) => { "rule " a.id href={ "/scenarios#rule-" (found.rule) } { (found.rule) } @if found.reports_only { " (experimental: no automated action)" } }
             }
         }
         @if let Some(found) = flag.found.as_ref().filter(|found| !found.honest.is_empty()) { dt { "Benign causes" } dd { (found.honest.join("; ")) } }
@@ -247,8 +247,8 @@ fn held_step(forms: &Forms, detail: &FlagDetail) -> Html {
                 p { "The circuit breaker holds the next step." }
                 (hidden("flag", flag.id))
                 (forms.fields("held").reason())
-                (buttons(List::Held, flag.kind == FlagKind::Clone))
-                p.effect { (explanation(List::Held, flag.kind == FlagKind::Clone)) }
+                (buttons(List::Held, flag.raises == Some(FlagKind::Clone)))
+                p.effect { (explanation(List::Held, flag.raises == Some(FlagKind::Clone))) }
             }
         }
     }
@@ -286,7 +286,7 @@ mod tests {
         let step = |kind, is_here| json!({ "kind": kind, "lasts": "", "approvals": 0, "is_here": is_here });
         serde_json::from_value(json!({
             "flag": {
-                "id": id, "kind": "tamper", "subject": subject, "raised": 9, "raised_at": 1_790_000_000_000_u64,
+                "id": id, "rule_name": "tamper", "raises": "tamper", "about": subject, "raised": 9, "raised_at": 1_790_000_000_000_u64,
                 "evidence": [9], "count": 4, "cleared": null, "found": found,
             },
             "right": null, "says": null, "devices": [], "case": null,
@@ -296,7 +296,7 @@ mod tests {
                 "says": "would hit 3 terminals on eu.shop-7, 3 with a license",
             }],
             "ladders": [{
-                "policy": "factory", "simulate": false, "flag": id, "kind": "tamper", "until": 0,
+                "policy": "factory", "simulate": false, "flag": id, "rule_name": "tamper", "until": 0,
                 "steps": [step("notify", true), step("ban-source", false)],
                 "now": "under `notify`", "next": "`ban-source` for 1h, if the finding is still open",
             }],
@@ -346,7 +346,7 @@ mod tests {
 
     #[test]
     fn the_headline_of_each_shipped_rule_has_no_placeholder_command_or_doubled_word() {
-        for rule in projector::scenario::shipped().iter() {
+        for rule in projector::rule::shipped().iter() {
             let found = json!({
                 "scenario": rule.name, "version": 1, "reports_only": false, "says": rule.says, "members": [],
                 "honest": [], "gave_way": 0,

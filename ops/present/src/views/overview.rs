@@ -6,7 +6,7 @@ use crate::output::{joined, thousands};
 use anyhow::Result;
 use events::ids::{ClusterId, LogIndex};
 use events::time::Timestamp;
-use events::vocabulary::shared::{FlagKind, Legitimacy};
+use events::vocabulary::shared::Legitimacy;
 use nodes_api::health_issues::OLD_STATE;
 use nodes_api::{AuthorizerView, RequestMinute, Role, Status, endpoints};
 use nodes_client::Api;
@@ -26,7 +26,8 @@ pub struct Overview {
     pub log_time: Timestamp,
     pub applied: LogIndex,
     /// Health issues, worst first.
-    pub troubles: Vec<ClusterHealthIssue>,
+    #[serde(rename = "troubles")]
+    pub health_issues: Vec<ClusterHealthIssue>,
     pub devices: u32,
     pub legitimacy: BTreeMap<Legitimacy, u32>,
     pub heartbeats: u64,
@@ -35,8 +36,6 @@ pub struct Overview {
     pub heartbeats_per_second: Option<f64>,
     /// Silent devices, by region.
     pub silent: BTreeMap<String, u32>,
-    /// Open flags.
-    pub flags: BTreeMap<FlagKind, u32>,
     pub flags_by_rule: BTreeMap<String, u32>,
     /// Cases that need an operator's decision.
     pub undecided: usize,
@@ -81,13 +80,13 @@ impl OverviewReader {
         let (survey, charts, undecided) =
             tokio::join!(Survey::of(&self.api), self.api.get(endpoints::CHARTS), cases::undecided(&self.api));
         let Some(newest) = survey.newest() else {
-            return Err(refused(UNREACHABLE, None, joined(survey.troubles(), "\n")));
+            return Err(refused(UNREACHABLE, None, joined(survey.health_issues(), "\n")));
         };
         self.measure(newest);
         // A node that serves only its status still has an overview.
         let (charts, undecided) = (charts.unwrap_or_default(), undecided.unwrap_or_default());
         let mut now = now_of(newest, &survey, charts, undecided, self.rate);
-        now.troubles.extend(self.api.old_state().map(|old| OLD_STATE.because(old.to_string()).into()));
+        now.health_issues.extend(self.api.old_state().map(|old| OLD_STATE.because(old.to_string()).into()));
         Ok(now)
     }
 
@@ -121,14 +120,13 @@ fn now_of(
         cluster: newest.cluster,
         log_time: newest.stamp,
         applied: newest.applied,
-        troubles: survey.troubles(),
+        health_issues: survey.health_issues(),
         devices: counts.burned,
         legitimacy: counts.legitimacy.clone(),
         heartbeats: counts.heartbeats,
         heartbeats_per_second: heartbeats_per_second.or_else(|| of_one_reading(newest)),
         silent: charts.silent.clone(),
-        flags: counts.flags.clone(),
-        flags_by_rule: counts.named_flags(),
+        flags_by_rule: counts.flags_by_rule.clone(),
         undecided: undecided.count,
         undecided_is_partial: undecided.is_partial,
         breaker: newest.breaker,

@@ -23,7 +23,7 @@ use events::time::Timestamp;
 use events::vocabulary::shared::OperationKind;
 
 impl Step<'_> {
-    /// Starts an escalation for a flag, or advances it to the next step. A flag from an experimental scenario triggers
+    /// Starts an escalation for a flag, or advances it to the next step. A flag from an experimental rule triggers
     /// only simulated policies.
     pub(crate) fn react(&mut self, at: u32) {
         let Some(policies) = self.state.index.reactions.policies.clone() else { return };
@@ -162,11 +162,8 @@ impl Step<'_> {
         let Some(found) = self.state.flags.get(flag) else { return };
         self.changed(Change::FlagNotified {
             flag: found.id,
-            kind: found.kind,
-            rule: found.found.as_ref().map(|found| found.scenario.clone()),
             subject: found.subject.clone(),
-            about: found.about(),
-            rule_name: found.rule_name(),
+            rule_name: found.rule().to_owned(),
             policy: policy.name.clone(),
         });
     }
@@ -186,8 +183,12 @@ impl Step<'_> {
         }
         self.changed(Change::OperationSimulated {
             subject: key.0.clone(),
-            about: Some((&key.0).into()),
-            rule_name: self.state.flags.get(escalation.flag).and_then(|flag| flag.rule_name()),
+            rule_name: self
+                .state
+                .flags
+                .get(escalation.flag)
+                .map(|flag| flag.rule().to_owned())
+                .unwrap_or_default(),
             kind: rung.kind,
             policy: policy.name.clone(),
         });

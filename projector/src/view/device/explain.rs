@@ -9,7 +9,7 @@ use crate::state::holder::{Basis, ChallengeResult};
 use crate::state::incidents::RefusalCount;
 use crate::state::row::marks;
 use crate::state::update::{BOOT_CHECK_FAILED, UpdateResult};
-use crate::view::advice::{Advice, ChallengeOutcome, Measure, Reason, released};
+use crate::view::advice::{self, Advice, ChallengeOutcome, Measure, Reason};
 use crate::view::api_types::RolloutDeviceState;
 use crate::view::explanation::{Explanation, HolderView, RefusedView, UnfinishedUpdate, UnusedCode};
 use crate::vocabulary::subject::FlagSubject;
@@ -97,8 +97,8 @@ impl DeviceView<'_> {
             .collect();
         refusals.sort_by_key(|refused| std::cmp::Reverse(refused.last));
         Explanation {
-            sentence: released::sentence(&reasons),
-            next_step: released::next_step(&advice),
+            sentence: advice::sentence(&reasons),
+            next_step: (!advice.is_empty()).then(|| advice::text(&advice)),
             actions: advice.iter().flat_map(Advice::operations).collect(),
             reasons,
             advice,
@@ -242,11 +242,11 @@ impl DeviceView<'_> {
     }
 
     fn challenged(&self, until: Option<Timestamp>) -> Option<Reason> {
-        let contest = &self.record.incidents.contest;
-        let challenge = contest.challenge()?;
+        let dispute = &self.record.incidents.dispute;
+        let challenge = dispute.challenge()?;
         let order = self.state.operations.get(challenge.order)?;
         let outcome = match challenge.judged {
-            _ if contest.proof.is_complete() => ChallengeOutcome::Proven,
+            _ if dispute.proof.is_complete() => ChallengeOutcome::Proven,
             ChallengeResult::NotYet => ChallengeOutcome::Pending,
             ChallengeResult::ForPeople => ChallengeOutcome::Unsupported,
             ChallengeResult::ForOne | ChallengeResult::Undecided => ChallengeOutcome::Failed,
@@ -272,7 +272,7 @@ impl DeviceView<'_> {
 
     /// How the owner resolves a usage flag for which the terminal is challenged.
     fn by_answer(&self) -> Option<Advice> {
-        let flag = self.state.usage_flag_of(self.record.incidents.contest.challenge()?.order)?;
+        let flag = self.state.usage_flag_of(self.record.incidents.dispute.challenge()?.order)?;
         let is_cause = self.taken().is_none_or(|taken| {
             self.state.flags.get(flag).is_some_and(|flag| taken.order.cause == Cause::Flag(flag.id))
         });
