@@ -5,7 +5,7 @@ groups:
     rules:
       - alert: MusterNotServed
         # Once for each cause, if the cluster has terminals.
-        expr: max by (code, next_step) (muster_trouble_advice{code=~"STARTING|DRAINING|STOPPED|DISK_HANGS|NO_ROOM|OLDER_DISK|HISTORY_DIFFERS|FENCED|PREDECESSOR_RUNNING|RESTORE_WAITS|NO_LEADER|NO_QUORUM|LOG_STANDS_STILL|LAGGING|NATS_CERTIFICATE_EXPIRED|NATS_UNTRUSTED|NATS_REFUSES|NATS_UNREACHABLE|NOT_JOINED|KEYRING_OBSOLETE"}) and on () max(muster_node_ready) == 0 and on () sum(muster_devices) > 0
+        expr: max by (code, next_step) (muster_trouble_advice{code=~"STARTING|DRAINING|STOPPED|DISK_HANGS|NO_ROOM|OLDER_DISK|HISTORY_DIFFERS|FENCED|PREDECESSOR_RUNNING|RESTORE_WAITS|NO_LEADER|NO_QUORUM|LOG_STANDS_STILL|LAGGING|NATS_CERTIFICATE_EXPIRED|NATS_UNTRUSTED|NATS_REFUSES|NATS_UNREACHABLE|NOT_JOINED|UPGRADE_INCOMPLETE|KEYRING_OBSOLETE"}) and on () max(muster_node_ready) == 0 and on () sum(muster_devices) > 0
         for: 1m
         labels: { severity: critical }
         annotations:

@@ -3,7 +3,7 @@
 
 use super::{code, is_for_tests, members, root, shown, sources_of};
 use nodes::leader::levels::OLDEST_SERVED;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 const LEVEL_CHECKS: [&str; 4] = ["has_level", "level_in_force", ".raised_level", "features::"];
@@ -58,14 +58,16 @@ fn every_exempt_file_needs_its_exemption() {
 /// Functions in `legacy` modules that live code calls at every level, because the state still has what old levels stored.
 const STORED_DATA: [&str; 3] = ["is_placeholder", "legacy_decision", "may_be_refund"];
 
+/// It also writes the logs of earlier releases.
+const SIMULATION: &str = "ops/simulation/";
+
 /// Files outside the projector that may ask about a level up to `OLDEST_SERVED`.
 const BEFORE_THE_GATE: [&str; 3] = [
     // The gate.
     "nodes/src/leader/levels.rs",
     // A restored log starts its generation before its level rises.
     "nodes/src/leader/generation.rs",
-    // It also writes the logs of earlier releases.
-    "ops/simulation/",
+    SIMULATION,
 ];
 
 struct Source {
@@ -118,11 +120,13 @@ fn uses(text: &str, name: &str) -> bool {
 /// The names of the functions that ask which level is in force, directly or through each other.
 fn checks_among(functions: &[Function]) -> BTreeSet<&str> {
     let mut checks = BTreeSet::from(["has_level", "level_in_force"]);
-    let is_new_check = |function: &Function, checks: &BTreeSet<&str>| {
-        !checks.contains(function.name.as_str()) && checks.iter().any(|check| uses(&function.body, check))
-    };
-    while let Some(function) = functions.iter().find(|function| is_new_check(function, &checks)) {
-        checks.insert(&function.name);
+    let mut known = 0;
+    while std::mem::replace(&mut known, checks.len()) < checks.len() {
+        for Function { name, body } in functions {
+            if words(body).any(|word| checks.contains(word) && uses(body, word)) {
+                checks.insert(name);
+            }
+        }
     }
     checks
 }
@@ -152,11 +156,11 @@ fn live_code_reaches_legacy_modules_only_through_a_level_check() {
     // A name that live code also defines counts only with its module.
     let spelled =
         |name: &str| if live_names.contains(name) { format!("legacy::{name}") } else { name.to_owned() };
-    let unchecked = BTreeSet::from_iter(unchecked.map(spelled));
+    let unchecked = BTreeMap::from_iter(unchecked.map(|name| (name, spelled(name))));
     let (mut wrong, mut stored) = (Vec::new(), BTreeSet::new());
-    for Source { path, lines } in &live {
+    for Source { path, lines } in live.iter().filter(|source| !shown(&source.path).starts_with(SIMULATION)) {
         for (at, (index, line)) in lines.iter().enumerate() {
-            for name in unchecked.iter().filter(|name| uses(line, name)) {
+            for name in words(line).filter_map(|word| unchecked.get(word)).filter(|name| uses(line, name)) {
                 let is_checked = checks.iter().any(|check| uses(&with_condition(lines, at), check));
                 if STORED_DATA.contains(&name.as_str()) {
                     stored.insert(name.as_str());
