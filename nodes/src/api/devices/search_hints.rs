@@ -89,7 +89,7 @@ mod tests {
     fn an_empty_search_result_explains_what_the_query_resembles() {
         let flag = FlagId::from_bytes([2; 8]).to_string();
         assert!(why_nothing(&flag).is_some_and(|why| why.contains("muster flag show")));
-        assert!(why_nothing(as_meant("case 100-073")).is_some_and(|why| why.contains("check digit")));
+        assert!(why_nothing("100-073").is_some_and(|why| why.contains("check digit")));
         assert_eq!(why_nothing("shop 4"), None);
     }
 }

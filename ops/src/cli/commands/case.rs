@@ -333,6 +333,7 @@ fn what(case: &CaseView) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use events::time::Timestamp;
     use serde_json::json;
     use testkit::views::example_case;
 
