@@ -168,7 +168,7 @@ fn filters(person: &Person<'_>, shop: &str) {
     assert!(
         person.gets(&format!("device list --source {} --license ACTIVE", shop.to_uppercase()))[0].is_object()
     );
-    assert!(person.gets(&format!("flag list --source {shop} --kind Clone"))[0].is_null(), "good news");
+    assert!(person.gets(&format!("flag list --source {shop} --rule Clone"))[0].is_null(), "good news");
     let meant = format!("did you mean `{shop}`");
     let nobody = events::ids::DeviceId::from_bytes([7; 16]);
     for (line, warning) in [
