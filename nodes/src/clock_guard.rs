@@ -265,7 +265,8 @@ impl ClockGuard {
         let (verdict, mut anchors) = (self.verdict(), self.anchors.lock());
         // Only a leader that has applied the whole log knows the time of the last entry.
         if verdict == ClockVerdict::Agrees && !std::mem::replace(&mut anchors.has_stamped, true) {
-            let is_synchronized = self.clock.is_synchronized();
+            let is_synchronized =
+                self.now().millis_since(log_time) > LONG_GAP_MILLIS && self.clock.is_synchronized();
             anchors.start_leading(self.read(), log_time, is_synchronized);
         }
         anchors.follow(log_time);

@@ -60,6 +60,10 @@ impl UndoneScan {
             _ => None,
         });
         let had_owner = BTreeSet::from_iter(orders.filter(|it| self.state.confirmed_epoch(it).is_some()));
+        // A new feature level can forget an erasure that the audit log lacks.
+        if events.iter().any(|event| matches!(event, Event::LevelRaised(_))) {
+            self.conceal_reasons();
+        }
         let applied = self.state.apply(index, payload)?;
         if applied.outcomes.duplicate {
             return Ok(());

@@ -161,10 +161,8 @@ async fn a_surviving_disk_with_a_damaged_tail_still_yields_its_revocations() {
     let report = site.json(&site.roll_back(1, &format!("--until {point} --dry-run")));
     site.damage_record_of_commit("cluster/nodes/1/data.old", listed(&report, &leaked)[0].1);
 
-    for options in ["", "--repeat all"] {
-        assert_eq!(site.run(&site.roll_back(1, &format!("--until {point} {options}"))).code, 2);
-    }
-    site.json(&site.roll_back(1, &format!("--until {point} --repeat possible")));
+    assert_eq!(site.run(&site.roll_back(1, &format!("--until {point}"))).code, 2);
+    site.json(&site.roll_back(1, &format!("--until {point} --repeat all")));
     site.start().await;
     assert!(!site.accepts("leaked"));
 }

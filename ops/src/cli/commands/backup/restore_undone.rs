@@ -84,11 +84,9 @@ impl UndoneArguments {
         if words.contains("none") && words.len() > 1 {
             return Err(usage("--repeat none cannot be combined with other values"));
         }
-        let is_known = |word: &String| {
-            ["all", "possible", "none"].contains(&word.as_str())
-                || ids.contains(word)
-                || entries.contains(word)
-        };
+        let keywords = ["all", "possible", "none"];
+        let is_known =
+            |it: &String| keywords.contains(&it.as_str()) || ids.contains(it) || entries.contains(it);
         if let Some(word) = words.iter().find(|word| !is_known(word)) {
             return Err(usage(format!(
                 "--repeat {word}: this restore lists no change with that ID or entry. If it is on another disk, pass \
