@@ -111,7 +111,7 @@ impl HealthIssueLog {
         self.0.retain(|code, (_, logged)| {
             let lasts = found.iter().any(|finding| finding.health_issue.code == *code);
             if !lasts && logged.is_some() {
-                tracing::info!(health_issue = code, "the health issue is resolved");
+                tracing::info!(trouble = code, "the health issue is resolved");
             }
             lasts
         });
@@ -125,9 +125,9 @@ impl HealthIssueLog {
             }
             let guide = same[0].health_issue.guide();
             match severity {
-                Severity::Warning => tracing::warn!(health_issue = code, next_step, guide, "{what}"),
+                Severity::Warning => tracing::warn!(trouble = code, next_step, guide, "{what}"),
                 Severity::Failure | Severity::Outage => {
-                    tracing::error!(health_issue = code, next_step, guide, "{what}")
+                    tracing::error!(trouble = code, next_step, guide, "{what}")
                 }
             }
             *logged = Some(what);
