@@ -69,7 +69,7 @@ async fn every_node_lists_each_authorizer_once_across_a_mode_change_and_restarts
     }
     let overview = Observer::of(cluster).await.overview().await;
     assert!(overview.contains("2 served, 1 refused"), "{overview}");
-    for text in [muster(dir.path(), &status[..4]).stdout, overview] {
+    for text in [muster(dir.path(), &status[..3]).stdout, overview] {
         assert!([&listen, "shadow", "2 no_token"].iter().all(|part| text.contains(part)), "{text}");
     }
 

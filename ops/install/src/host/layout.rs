@@ -133,7 +133,7 @@ fn node(plan: &mut Plan, cluster: ClusterId, part: &NodePart) -> Result<()> {
             )));
         }
         // The operator has moved the keyring, perhaps to encrypt it, so a plain copy returns only with a configuration that names it.
-        if id == part.id && !installed.keyring.ends_with("../../../keyring.json") {
+        if id == part.id && !installed.keyring.ends_with("../../keyring.json") {
             if plan.is_update {
                 plan.needed_only_by.push((plan.on_disk(NODE_DIR).join("keyring.json"), config));
             } else {

@@ -314,7 +314,7 @@ fn the_guide_protects_an_nginx_site_and_its_snippets_survive_common_settings() {
     assert!(output.ends_with(revoked), "{output}");
 
     let shipped = site.shell.run(LIST_SERVICE_RULES);
-    assert!(shipped.contains("[scenario.") && shipped.contains("[policy."), "{shipped}");
+    assert!(shipped.contains("[rule.") && shipped.contains("[policy."), "{shipped}");
     site.shell.run(REMOVE_SERVICE_RULES);
     assert_eq!(site.shell.run(LIST_SERVICE_RULES), "");
     // Testing the rules on the simulated fleet takes over a minute in a debug build, and has its own tests.

@@ -48,7 +48,7 @@ async fn a_payment_that_ends_centuries_away_needs_a_flag() {
     let id = created["license"]["license"].as_str().unwrap();
     let payments = || business.json(&format!("license statement {id}"))["payments"].as_array().unwrap().len();
     let times =
-        ["--until 2927-01-31", "--from today --for 99999d", "--credit 99999d", "--from 2927-01-01 --endless"];
+        ["--until 2927-01-31", "--from today --for 99999d", "--credit 9140d", "--from 2927-01-01 --endless"];
     for (number, time) in times.into_iter().enumerate() {
         let pay = format!("license pay {id} --reference invoice-{number} {time} --reason test --yes");
         assert_eq!((business.run(&pay).code, payments()), (2, number), "{time}");
