@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// A node's view of itself and its cluster.
+// The schema keeps some fields nullable, as the last release published them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Status {
     pub cluster: ClusterId,
@@ -46,13 +47,17 @@ pub struct Status {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub harmful_rules: Vec<String>,
     /// The feature level that this node supports, and the level that is active.
+    #[schema(value_type = Option<u16>)]
     pub level: u16,
+    #[schema(value_type = Option<u16>)]
     pub level_in_force: u16,
     /// The heartbeat interval assigned to terminals.
+    #[schema(value_type = Option<u32>)]
     pub heartbeat_ms: u32,
     pub members: Vec<MemberView>,
     /// A digest of this node's configured webhook receivers, which should be the same on every node. 0 if
     /// there are no receivers.
+    #[schema(value_type = Option<u32>)]
     pub webhook_receivers: u32,
     /// Null if `[retention]` is not configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -63,12 +68,16 @@ pub struct Status {
     /// The last entry that has not expired, and that this node has never received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_missing_entry: Option<LogIndex>,
+    #[schema(value_type = Option<DistanceView>)]
     pub distance: DistanceView,
+    #[schema(value_type = Option<NatsView>)]
     pub nats: NatsView,
     pub counts: Counts,
+    #[schema(value_type = Option<RecentHeartbeats>)]
     pub recent_heartbeats: RecentHeartbeats,
     /// Previously seen licensed terminals that missed more than three heartbeats because they are off,
     /// disconnected or rejected.
+    #[schema(value_type = Option<u64>)]
     pub silent: u64,
     /// Counts of silent and recently seen terminals, by the region in which they were last seen.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -100,6 +109,7 @@ pub struct Status {
     pub counters: BTreeMap<String, u64>,
     /// Health issues that this node has detected.
     #[serde(rename = "troubles")]
+    #[schema(value_type = Option<Vec<HealthIssueView>>)]
     pub health_issues: Vec<HealthIssueView>,
 }
 
