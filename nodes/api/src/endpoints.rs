@@ -416,7 +416,7 @@ endpoints! {
         /// Creates or ends an allowance. Rules do not flag its subject until it expires.
         ALLOW_SUBJECT as "allow": post "/v1/allowances" (AllowSubject) -> Done, Only(Detect), Closed, Small;
         /// Adopts a set of rules, replacing the current set.
-        ADOPT_RULES: post "/v1/scenarios" (AdoptRules) -> Done, Only(Detect), Closed, Small,
+        ADOPT_RULES as "adopt_scenarios": post "/v1/scenarios" (AdoptRules) -> Done, Only(Detect), Closed, Small,
             header("Muster-Unchanged-Since" = Option<u64>, Header, description = "Reject the request if scenarios were adopted after this log index");
         /// Lists the active detection rules (rules), with their numbers of flags and false positives.
         RULES as "in_force": get "/v1/scenarios" -> RulesInForce, Only(Read), Closed, Small;
@@ -425,7 +425,7 @@ endpoints! {
         BACK_TEST: post "/v1/scenarios/back-test" (TryRules) -> BackTestReport, Only(Read), Closed, Replays + without_key;
         /// Previews the effect of adopting these rules now. It shows which policies respond to them, and what
         /// would follow immediately from the flags that they raised on trial. Nothing is changed.
-        CHECK_RULES: post "/v1/scenarios/check" (RuleText) -> RuleReport, Only(Read), Closed, Small + without_key;
+        CHECK_RULES as "check_scenarios": post "/v1/scenarios/check" (RuleText) -> RuleReport, Only(Read), Closed, Small + without_key;
     }
 
     "sources" {

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 
 /// A health issue, with its cause and the recommended next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = HealthIssueView)]
+#[schema(as = TroubleView)]
 pub struct HealthIssueView {
     /// Such as `NO_ROOM`. Newer versions add codes.
     pub code: String,

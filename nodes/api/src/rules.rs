@@ -17,6 +17,7 @@ pub const UNTESTED: &str = "test them on recent history (`--since 7d`) or on a n
 
 /// The active detection rules (rules), and how often their flags were correct.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ScenariosInForce)]
 pub struct RulesInForce {
     /// Null before rules are first adopted. Until then, built-in rules count replays and rejected codes.
     pub adopted: Option<AdoptionView>,
@@ -31,6 +32,7 @@ pub struct RulesInForce {
 
 /// A rule, with the outcomes of the flags that this version of it raised in the last 30 days.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ScenarioStanding)]
 pub struct RuleStanding {
     pub name: String,
     /// A short name for people.
@@ -99,6 +101,7 @@ pub struct FlagDetail {
 /// The source text of a set of rules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = ScenarioText)]
 pub struct RuleText {
     /// The whole set as TOML.
     #[schema(max_length = 65536)]
@@ -107,6 +110,7 @@ pub struct RuleText {
 
 /// The immediate effect of adopting a set of rules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ScenarioReport)]
 pub struct RuleReport {
     /// The policies that would respond to each rule.
     pub answered_by: BTreeMap<String, Vec<String>>,
@@ -126,6 +130,7 @@ pub struct RuleReport {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = AdoptScenarios)]
 pub struct AdoptRules {
     /// The whole set as TOML. Rules that it omits are deactivated.
     #[schema(max_length = 65536)]
@@ -139,6 +144,7 @@ pub struct AdoptRules {
 /// Rules to back-test against this node's log. If rules or policies are omitted, those adopted in the log are used.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = TryScenarios)]
 pub struct TryRules {
     /// Rules as TOML.
     #[schema(max_length = 65536)]

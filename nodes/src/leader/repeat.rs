@@ -139,7 +139,7 @@ impl Repeater<'_> {
         self.generations.entropy.fill(&mut key.0);
         self.generations.projector.read(|state| {
             let batch = next_repeat(changes, state, key)?;
-            let raise = || vec![LevelRaised { level: SNAPSHOT_VERSION }.into()];
+            let raise = || super::shipped::with_adoptions(state, LevelRaised { level: SNAPSHOT_VERSION });
             Some(if state.has_level(REPEATED_CHANGES) { batch } else { raise() })
         })
     }

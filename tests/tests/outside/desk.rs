@@ -1,4 +1,4 @@
-//! Runs the support call rules in a team console, using only the keyboard.
+//! Runs the support calls in a team console, using only the keyboard.
 
 mod calls;
 mod subscriptions;

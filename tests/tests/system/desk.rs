@@ -1,4 +1,4 @@
-//! Runs the support call rules without a browser: the test reads the forms from the pages, fills them in and
+//! Runs the support calls without a browser: the test reads the forms from the pages, fills them in and
 //! submits them.
 
 #[path = "../outside/desk/calls.rs"]

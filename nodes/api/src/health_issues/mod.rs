@@ -108,7 +108,7 @@ pub struct Finding {
     strum::IntoStaticStr
 )]
 #[serde(rename_all = "snake_case")]
-#[schema(as = HealthIssueSeverity)]
+#[schema(as = TroubleSeverity)]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Severity {
     /// Terminals are still being served.

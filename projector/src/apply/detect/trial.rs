@@ -51,7 +51,7 @@ pub struct Fleet {
 
 /// The signals that one rule counted, whether or not it raised a flag.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = RuleTally))]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = ScenarioTally))]
 pub struct Tally {
     /// The number of signals that it counted.
     pub signals: u64,

@@ -63,7 +63,7 @@ pub mod limits {
 
 /// Whether policies may act on a rule's flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize, strum::IntoStaticStr)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = RuleStatus))]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = ScenarioStatus))]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Status {

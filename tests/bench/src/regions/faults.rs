@@ -1,4 +1,4 @@
-//! The faults to inject, with one test rule (scene) for each.
+//! The faults to inject, with one scene for each.
 
 use super::scene::Fault;
 use super::world::{NEW_REGION, REGIONS, World};

@@ -1,4 +1,4 @@
-//! Runs one fault rule. Terminals in every region send heartbeats during the fault. Afterward, each node's state
+//! Runs one fault scenario. Terminals in every region send heartbeats during the fault. Afterward, each node's state
 //! and log must contain every acknowledged heartbeat exactly once.
 
 use super::faults::Pace;

@@ -104,7 +104,7 @@ fn the_old_name_is_dropped_only_after_the_online_terminals_have_moved() {
     ] {
         site.0.run(step);
         let output = site.0.run("$drop 2>&1 || echo status $?");
-        assert!(output.contains(cause) && output.ends_with("status 5"), "{output}");
+        assert!(output.contains(cause) && output.ends_with("status 5\n"), "{output}");
         assert_eq!(site.0.run("files"), before);
     }
     site.0.run(r#"deploy; within 120 "$drop""#);

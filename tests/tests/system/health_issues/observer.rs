@@ -141,7 +141,7 @@ impl Observer {
         status
     }
 
-    /// Waits until no interface shows a health issue, and the logs report those of this rule as resolved.
+    /// Waits until no interface shows a health issue, and the logs report those of this test as resolved.
     pub async fn sees_all_clear(&mut self) {
         let is_clear = |text: &str| {
             let mut named =
