@@ -177,9 +177,10 @@ fn labels(source: &str) -> Vec<String> {
 
 /// The source files of the wire and OTP formats. The log's on-disk formats are not included.
 fn sources() -> Vec<String> {
-    let mut files = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src/trust_bundle.rs")];
-    for room in ["envelope", "identity", "keyring", "license", "update"] {
-        collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(room), &mut files);
+    let mut files = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("protocol/src/trust_bundle.rs")];
+    for room in ["protocol/src/envelope", "src/identity", "src/keyring", "src/license", "protocol/src/update"]
+    {
+        collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join(room), &mut files);
     }
     assert!(files.len() > 20, "only {} sources found", files.len());
     files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect()

@@ -58,7 +58,7 @@ fn guarded(state: &ApiState, Binding { route, handler }: Binding) -> Router<ApiS
         .route_layer(from_fn_with_state(route, write_request::read))
         .route_layer(from_fn_with_state((state.clone(), route), access::allow))
         .layer(DefaultBodyLimit::max(route.limits.body_bytes()));
-    if !isolation::is_for_recovery(&route) {
+    if !isolation::is_for_recovery(route) {
         router = router.route_layer(from_fn_with_state(state.clone(), level_gate::hold));
     }
     if route.limits == Limits::Streams {

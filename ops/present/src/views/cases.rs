@@ -127,7 +127,7 @@ pub async fn waiting(api: &Api, selection: Selection<'_>) -> Result<PendingDecis
         PendingDecisions { cases: cases.items, held: held.items, flags: flags.items, is_partial };
     let of_held = pending.held.iter().map(|step| step.flag);
     let listed: BTreeSet<FlagId> = pending.cases.iter().map(|case| case.flag).chain(of_held).collect();
-    pending.cases.retain(|case| needs_decision(case));
+    pending.cases.retain(needs_decision);
     pending.flags.retain(|flag| !listed.contains(&flag.id));
     pending.cases.sort_by_key(|case| {
         (case.standing != CaseStatus::Asks, std::cmp::Reverse(weight(case)), case.opened_at)

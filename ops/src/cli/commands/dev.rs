@@ -62,13 +62,13 @@ pub(crate) struct DevArguments {
 #[derive(Subcommand)]
 enum Tool {
     Simulate(simulate::SimulateArguments),
-    Fleet(fleet::FleetArguments),
+    Fleet(Box<fleet::FleetArguments>),
 }
 
 pub(crate) async fn run(global: &Global, mut arguments: DevArguments) -> Result<()> {
     match arguments.tool.take() {
         Some(Tool::Simulate(arguments)) => simulate::run(global, &arguments).await,
-        Some(Tool::Fleet(arguments)) => fleet::run(global, arguments).await,
+        Some(Tool::Fleet(arguments)) => fleet::run(global, *arguments).await,
         None => run_cluster(global, arguments).await,
     }
 }
