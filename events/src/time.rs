@@ -58,7 +58,11 @@ impl Timestamp {
 impl std::fmt::Display for Timestamp {
     /// RFC 3339 in UTC with milliseconds: `2026-11-22T19:03:23.000Z`.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:.3}Z", self.to_utc())
+        // jiff ends with the year 9999, but dates repeat after 400 years.
+        const CYCLE_MILLIS: u64 = 146_097 * DAY_MILLIS;
+        let utc = Timestamp(self.0 % CYCLE_MILLIS).to_utc();
+        let year = u64::from(utc.year().unsigned_abs()) + self.0 / CYCLE_MILLIS * 400;
+        write!(f, "{year:04}-{:02}-{:02}T{:.3}Z", utc.month(), utc.day(), utc.time())
     }
 }
 

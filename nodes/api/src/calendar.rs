@@ -81,5 +81,7 @@ fn zone(text: &str) -> Option<(&str, i64)> {
 
 fn utc(date: &str, clock: &str) -> Option<Timestamp> {
     let utc: DateTime = format!("{date}T{clock}").parse().ok()?;
-    (utc.year() >= 1970).then(|| Timestamp::from_utc(utc))
+    // jiff would ignore an offset or a zone after the time.
+    let is_only_time = clock.split([':', '.']).all(is_number);
+    (is_only_time && utc.year() >= 1970).then(|| Timestamp::from_utc(utc))
 }

@@ -211,9 +211,12 @@ async fn without_a_quorum_reads_fall_back_to_the_newest_stale_state_and_report_i
 }
 
 #[tokio::test]
-async fn node_freshness_is_checked_once_and_again_before_a_read_modify_write() {
+async fn node_freshness_is_checked_once_and_again_after_a_declined_read_modify_write() {
     let proves = |headers: HeaderMap| std::future::ready(Json(headers.contains_key(READ_HEADER)));
-    let api = api(&[serve(Router::new().fallback(proves)).await]);
+    let refusal =
+        serde_json::json!({ "code": "DECLINED", "message": "it has changed", "what_to_do": "read it" });
+    let declines = async move || (StatusCode::CONFLICT, Json(refusal));
+    let api = api(&[serve(Router::new().fallback(axum::routing::get(proves).post(declines))).await]);
     assert!(api.get::<bool>("/").await.unwrap());
     assert!(!api.get::<bool>("/").await.unwrap());
     let written: Option<bool> = api.post_unless_changed("/", &(), 5, || api.get("/")).await.unwrap();

@@ -190,11 +190,11 @@ async fn issuing_codes_beyond_a_limit_is_refused_with_the_field_and_at_the_limit
         json!({ "count": 1, "reseller": reseller, "plan": plan })
     };
     let (longest, longer) = ("x".repeat(64), "x".repeat(65));
-    let _: CodesDone = served.done("/v1/codes", &issue(&longest, &longest, 32, 1)).await;
+    let _: CodesDone = served.done("/v1/codes", &issue(&longest, &longest, 32, 3600)).await;
     for (field, issue) in [
-        ("`plan.name`", issue(&longer, "shop", 1, 1)),
-        ("`reseller`", issue("basic", &longer, 1, 1)),
-        ("`plan.entitlements`", issue("basic", "shop", 33, 1)),
+        ("`plan.name`", issue(&longer, "shop", 1, 3600)),
+        ("`reseller`", issue("basic", &longer, 1, 3600)),
+        ("`plan.entitlements`", issue("basic", "shop", 33, 3600)),
         ("`plan.lease_seconds`", issue("basic", "shop", 1, 0)),
     ] {
         let (status, refusal) = served.refused("/v1/codes", &issue).await;

@@ -72,7 +72,7 @@ async fn device_filters_combine_with_and() {
         (format!("lot={lot}&legitimacy=provisioned"), 3),
         (format!("lot={lot}&legitimacy=restricted"), 0),
         ("lot=lot_0000000".to_owned(), 0),
-        ("flag=clone".to_owned(), 0),
+        ("rule=clone".to_owned(), 0),
         ("license=active".to_owned(), 0),
         ("source=shop-1".to_owned(), 0),
     ] {

@@ -71,7 +71,7 @@ async fn a_policy_for_an_inactive_rule_is_refused_with_the_line_and_a_suggested_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_cli_reads_the_rules_and_keeps_new_fields_when_it_adds_one() {
+async fn a_client_without_a_user_agent_reads_the_whole_rules_and_adds_one() {
     let mut served = served().await;
     let projector = served.members.core(1).projector().clone();
     let _: Done = served.done("/v1/scenarios", &signed(&rule_text("old", "stable"))).await;
@@ -88,7 +88,7 @@ async fn a_released_cli_reads_the_rules_and_keeps_new_fields_when_it_adds_one() 
     let nameless = reqwest::Client::builder().tls_backend_rustls().tls_certs_only([root]).no_proxy();
     served.http = nameless.build().unwrap();
     let read = text(served.get("/v1/scenarios").await);
-    assert!(read.contains("[scenario.guesses]") && !read.contains("known"), "{read}");
+    assert!(read.contains("[scenario.guesses]") && read.contains("known"), "{read}");
     let _: Done = served.done("/v1/scenarios", &signed(&(read + &rule_text("more", "experimental")))).await;
     let in_force = projector.read(|fold| fold.adoption().unwrap().text);
     assert!(in_force.contains("[scenario.more]") && in_force.contains("known = [true]"), "{in_force}");

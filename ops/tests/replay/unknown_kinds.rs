@@ -33,7 +33,7 @@ fn replay_halts_at_an_unknown_kind_unless_a_flag_allows_to_skip_it() {
         "replay",
         "at",
         "now",
-        "device",
+        "--device",
         &device,
         data,
         folder,

@@ -385,6 +385,29 @@ impl WorkingState {
 fn lasts(rung: &EscalationStep, repeats: u8) -> String {
     match rung.kind {
         OperationKind::Revoke => "good".to_owned(),
-        _ => events::span::millis_in_words(rung.lasts_at(repeats)),
+        _ => abbreviated(rung.lasts_at(repeats)),
     }
+}
+
+/// The form of `lasts` in the API: `2days 1h 30m`.
+fn abbreviated(mut millis: u64) -> String {
+    const UNITS: [(u64, &str, &str); 7] = [
+        (31_557_600_000, "year", "s"),
+        (2_630_016_000, "month", "s"),
+        (86_400_000, "day", "s"),
+        (3_600_000, "h", ""),
+        (60_000, "m", ""),
+        (1_000, "s", ""),
+        (1, "ms", ""),
+    ];
+    let mut parts = Vec::new();
+    for (length, unit, plural) in UNITS {
+        match millis / length {
+            0 => {}
+            1 => parts.push(format!("1{unit}")),
+            count => parts.push(format!("{count}{unit}{plural}")),
+        }
+        millis %= length;
+    }
+    if parts.is_empty() { "0s".to_owned() } else { parts.join(" ") }
 }

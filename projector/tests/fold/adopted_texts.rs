@@ -129,7 +129,7 @@ fn read_rules(path: &Path, text: &str) -> RuleSet {
 
 #[test]
 fn every_version_reads_the_same_rules_from_an_adopted_text() {
-    for (path, text) in written("scenarios") {
+    for (path, text) in written("rules") {
         let logged = kept(&path.with_extension("logged.toml"), || read_rules(&path, &text).text());
         for text in [&text, &text.replace('\n', "\r\n"), &logged] {
             let rules = read_rules(&path, text);

@@ -146,10 +146,7 @@ fn every_identifier_groups_and_each_rule_has_its_own_flag_that_no_other_policy_a
     for (key, flag) in keys.iter().zip(world.fold.flags()) {
         assert_eq!((flag.subject.what(), flag.subject.to_string().parse()), (*key, Ok(flag.subject.clone())));
         let json = serde_json::to_value(&flag.subject).unwrap();
-        assert!(
-            json["device"].is_string() || json["reseller"].is_string(),
-            "released clients cannot read {json}"
-        );
+        assert_eq!(json["type"], *key);
         assert_eq!(serde_json::from_value::<FlagSubject>(json).unwrap(), flag.subject);
     }
     let report = tried(&world, TrialRules::default());

@@ -178,7 +178,7 @@ async fn a_flag_leads_to_its_customer_and_to_the_decision_on_its_step() {
 
     let case = tests::wait::until("a request", || run("case list --rule asked").get(0).cloned()).await;
     let page = visitor.get(&format!("/case/{}", case["case"].as_str().unwrap())).await;
-    assert!(page.contains("<strong>2 hours</strong>"), "{page}");
+    assert!(page.contains("<strong>2h</strong>"), "{page}");
     let form = parts(&page, "<form", "</form>").find(|form| form.contains("value=\"approve\"")).unwrap();
     let before_buttons = form.split("<button").next().unwrap();
     assert!(before_buttons.contains("type=\"submit\" disabled"), "Enter would approve: {form}");

@@ -164,7 +164,10 @@ async fn a_terminal_stops_when_its_license_is_cancelled_or_its_order_voided_and_
     let replace = ["code", "replace", "--order", "order 9", "--out", "new.csv", "--reason", "lost"];
     assert_eq!([&desk.done(&replace)["duplicate"], &desk.done(&replace)["duplicate"]], [false, true]);
     desk.done(&["license", "reference", id, "order 8"]);
-    assert_eq!(desk.done(&["code", "void", "--order", "order 8", "--reason", "refund"])["licenses"], 1);
+    // Without the ledger, a void also ends a license that was renewed.
+    let void = serde_json::json!({ "reference": "order 8", "reason": "refund" });
+    let voided: Value = staged.stage.cluster.api.post("/v1/sales/void", &void).await.unwrap();
+    assert_eq!(voided["licenses"], 1);
     plays(false).await;
     let code = provisioning::codes::read_codes(&desk.dir.join("new.csv")).unwrap().remove(0);
     home.activate(&code.to_string()).await.unwrap();

@@ -308,7 +308,7 @@ mod tests {
     fn a_flag_shows_past_and_next_actions_and_asks_for_confirmation() {
         let shown = screen(
             &Forms::example(&[Right::Detect], ""),
-            &detail(json!({ "lot": LotId::from_bytes([1; 4]) }), json!(null)),
+            &detail(json!({ "type": "lot", "id": LotId::from_bytes([1; 4]) }), json!(null)),
             &RuleTitles::default(),
             None,
             &html! {},
@@ -341,7 +341,10 @@ mod tests {
             "scenario": "own", "version": 1, "reports_only": false, "says": says, "members": [], "honest": [],
             "gave_way": 0,
         });
-        assert_eq!(title(&detail(json!({ "lot": LotId::from_bytes([1; 4]) }), found).flag, None), says);
+        assert_eq!(
+            title(&detail(json!({ "type": "lot", "id": LotId::from_bytes([1; 4]) }), found).flag, None),
+            says
+        );
     }
 
     #[test]
@@ -351,7 +354,8 @@ mod tests {
                 "scenario": rule.name, "version": 1, "reports_only": false, "says": rule.says, "members": [],
                 "honest": [], "gave_way": 0,
             });
-            let text = title(&detail(json!({ "lot": LotId::from_bytes([1; 4]) }), found).flag, None);
+            let text =
+                title(&detail(json!({ "type": "lot", "id": LotId::from_bytes([1; 4]) }), found).flag, None);
             let words = Vec::from_iter(text.split(' '));
             assert!(!text.contains(['{', '}', '`']) && !words.contains(&"muster"), "{text}");
             assert!(words.windows(2).all(|pair| !pair[0].eq_ignore_ascii_case(pair[1])), "{text}");

@@ -127,9 +127,12 @@ pub async fn read(api: &Api, since: Moment) -> Result<Report> {
         flags.extend(all.into_iter().filter(|flag| older.contains(&flag.id)));
     }
     flags.sort_by_key(|flag| std::cmp::Reverse(flag.raised));
-    let rules: BTreeSet<_> = flags.iter().map(FlagView::rule).collect();
-    let mut found =
-        Vec::from_iter(rules.into_iter().filter_map(|rule| found(rule, since, &flags, &cases, &held)));
+    // Rules with equal counts are listed by the kind of flag that they raise, and those without one come last.
+    let by_kind: BTreeSet<_> =
+        flags.iter().map(|flag| (flag.raises.is_none(), flag.raises, flag.rule())).collect();
+    let mut listed = BTreeSet::new();
+    let rules = by_kind.into_iter().map(|(.., rule)| rule).filter(|rule| listed.insert(*rule));
+    let mut found = Vec::from_iter(rules.filter_map(|rule| found(rule, since, &flags, &cases, &held)));
     found.sort_by_key(|(found, _)| std::cmp::Reverse((found.devices, found.findings)));
     for (found, devices) in &mut found {
         let flagged = flagged(api, &found.rule_name, devices, READ_FOR).await?;

@@ -229,7 +229,7 @@ mod tests {
     fn an_attack_that_was_detected_and_harmed_nobody_passes() {
         let report = Report::judge(vec![found()], Vec::new(), 1.0);
         assert!(report.ok, "{:?}", report.not_held);
-        assert!(report.to_string().contains("2s 300ms"), "{report}");
+        assert!(report.to_string().contains("2 seconds 300 ms"), "{report}");
     }
 
     #[test]

@@ -117,7 +117,7 @@ impl<'a> Trial<'a> {
     /// A rule in force.
     pub fn rule(&self, name: &str) -> Result<Rule> {
         let found = self.environment.read(|fold| fold.rules().and_then(|set| set.get(name).cloned()))?;
-        found.with_context(|| format!("no scenario `{name}` is in force"))
+        found.with_context(|| format!("no rule `{name}` is in force"))
     }
 
     /// Like [`Trial::is_below`], after waiting until the log contains as many rejections as the rule tolerates.

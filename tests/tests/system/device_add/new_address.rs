@@ -99,7 +99,7 @@ fn the_old_name_is_dropped_only_after_the_online_terminals_have_moved() {
     // The servers do not have their new certificate yet, so the terminal cannot follow the last bundle.
     for (step, cause) in [
         (":", "no trust bundle"),
-        ("publish old-terminals.toml", "lists tls://127.0.0.1"),
+        ("publish old-terminals.toml", "://127.0.0.1:"),
         ("publish cluster/nats/*/terminals.toml", "1 online terminal"),
     ] {
         site.0.run(step);

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// What a newer node might say in place of a known kind: of flags, subjects, operations, settlements and states.
-const RENAMED: [(&str, &str); 7] = [
+const RENAMED: [(&str, &str); 8] = [
+    ("\"firmware-lowered-again\"", "\"ghost\""),
     ("\"rollback\"", "\"ghost\""),
     ("\"type\":\"lot\"", "\"type\":\"modem\""),
     ("\"challenge\"", "\"quarantine\""),
@@ -57,8 +58,10 @@ async fn unknown_kinds_from_a_newer_node_are_shown_by_name_alongside_known_ones(
         let items: Value = serde_json::from_str(&run(&format!("{line} --json")).stdout).unwrap();
         items[0][field].as_str().unwrap().to_owned()
     };
-    let (flag, flagged) =
-        (first("flag list --rule rollback", "id"), first("device list --rule rollback", "device"));
+    let (flag, flagged) = (
+        first("flag list --rule firmware-lowered-again", "id"),
+        first("device list --rule firmware-lowered-again", "device"),
+    );
     let restricted = first("device list --legitimacy restricted", "device");
     for (line, names) in [
         ("flag list --all".to_owned(), &["ghost", "modem", &flag, "clone"][..]),

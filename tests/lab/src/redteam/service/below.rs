@@ -199,6 +199,6 @@ impl Script for BelowThresholds {
             let is_raised = flags.iter().any(|flag| flag.rule == *rule && subjects.contains(&flag.subject));
             outcome.require(!is_raised, &format!("`{rule}` raised a flag below its threshold"));
         }
-        outcome.note = format!("ran just below {} scenarios", self.0.len());
+        outcome.note = format!("ran just below {} rules", self.0.len());
     }
 }

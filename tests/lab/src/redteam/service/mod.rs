@@ -159,7 +159,7 @@ pub static CASES: [ServiceCase; 17] = [
         ..attack(
             "service-below-thresholds",
             &[],
-            "attackers stop just below each service scenario's threshold",
+            "attackers stop just below each service rule's threshold",
             |layout| Box::new(below::BelowThresholds::new(layout)),
         )
     },
