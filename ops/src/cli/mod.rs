@@ -13,6 +13,7 @@ mod tips;
 
 use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
+use commands::backup::BackupCommand;
 use commands::{
     access, approval, audit, authorizer, backup, bulk_change, case, cluster, code, console, customer, dev,
     device, find, flag, keys, license, log, lot, manifest, manual, member, node, operation, plan, policy,
@@ -72,7 +73,7 @@ enum Command {
     Authorizer(authorizer::AuthorizerArguments),
     /// Create and maintain a cluster
     #[command(subcommand)]
-    Cluster(cluster::ClusterCommand),
+    Cluster(ClusterVerb),
     /// List, add and remove cluster members
     #[command(subcommand)]
     Member(member::MemberCommand),
@@ -152,6 +153,15 @@ enum Command {
 
 pub use ops_install::host::node_health::HEALTH_WITHIN;
 
+/// `cluster` also has two of the verbs of `backup`, which builds on it.
+#[derive(Subcommand)]
+enum ClusterVerb {
+    #[command(flatten)]
+    Own(Box<cluster::ClusterCommand>),
+    Backup(Box<backup::create::BackupArguments>),
+    Restore(Box<backup::restore::RestoreArguments>),
+}
+
 /// How long the process waits at exit for unfinished tasks, such as a node that is still reading its log.
 const ABANDONED_WITHIN: Duration = Duration::from_secs(2);
 
@@ -204,7 +214,13 @@ async fn dispatch(global: Global, command: Command) -> Result<()> {
         Command::Approval(command) => approval::run(&global, command).await,
         Command::Node(arguments) => node::run(&global, arguments).await,
         Command::Authorizer(arguments) => authorizer::run(&global, arguments).await,
-        Command::Cluster(command) => cluster::run(&global, command).await,
+        Command::Cluster(ClusterVerb::Own(command)) => cluster::run(&global, *command).await,
+        Command::Cluster(ClusterVerb::Backup(arguments)) => {
+            backup::run(&global, BackupCommand::Create(*arguments)).await
+        }
+        Command::Cluster(ClusterVerb::Restore(arguments)) => {
+            backup::run(&global, BackupCommand::Restore(*arguments)).await
+        }
         Command::Member(command) => member::run(&global, command).await,
         Command::Retention(command) => retention::run(&global, command).await,
         Command::Customer(command) => customer::run(&global, command).await,

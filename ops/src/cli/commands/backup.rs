@@ -1,9 +1,9 @@
 //! `muster backup`: backups, restores, and the fence of a cluster that a restore has replaced.
 
-pub(super) mod create;
+pub(crate) mod create;
 mod fence;
 mod replace;
-pub(super) mod restore;
+pub(crate) mod restore;
 mod restore_losses;
 mod restore_members;
 mod restore_preview;

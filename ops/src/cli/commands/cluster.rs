@@ -13,7 +13,6 @@ mod replace_ca;
 mod server;
 mod transfer;
 
-use super::backup::{self, BackupCommand};
 use super::status;
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
@@ -53,8 +52,6 @@ pub(crate) enum ClusterCommand {
     TransferLeader(transfer::TransferArguments),
     SetHeartbeat(heartbeat_interval::SetHeartbeatArguments),
     Status(status::StatusArguments),
-    Backup(backup::create::BackupArguments),
-    Restore(backup::restore::RestoreArguments),
 }
 
 /// Create a new cluster: its keys and files or, with --server, a complete installation on one host
@@ -165,8 +162,6 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
         ClusterCommand::SetHeartbeat(arguments) => heartbeat_interval::run(global, arguments).await,
         ClusterCommand::TransferLeader(arguments) => transfer::run(global, &arguments).await,
         ClusterCommand::Status(arguments) => status::run(global, arguments).await,
-        ClusterCommand::Backup(arguments) => backup::run(global, BackupCommand::Create(arguments)).await,
-        ClusterCommand::Restore(arguments) => backup::run(global, BackupCommand::Restore(arguments)).await,
     }
 }
 

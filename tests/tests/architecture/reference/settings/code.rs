@@ -102,6 +102,8 @@ impl Code {
             },
             Expr::Call(call) => match path(&call.func)?.split_once("::")? {
                 ("Duration", "from_secs") => (number(&call.args[0])? * 1_000).to_string(),
+                ("Duration", "from_mins") => (number(&call.args[0])? * 60_000).to_string(),
+                ("Duration", "from_hours") => (number(&call.args[0])? * 3_600_000).to_string(),
                 ("Millis", "new") | (_, "from") => self.evaluate(&call.args[0])?,
                 ("Vec" | "BTreeMap", "new") => "empty".to_owned(),
                 (ty, "default") => self.type_default(ty)?,
