@@ -153,11 +153,12 @@ enum Command {
 
 pub use ops_install::host::node_health::HEALTH_WITHIN;
 
-/// `cluster` also has two of the verbs of `backup`, which builds on it.
+/// `cluster` also offers `status` and two verbs of `backup`, which both build on it.
 #[derive(Subcommand)]
 enum ClusterVerb {
     #[command(flatten)]
     Own(Box<cluster::ClusterCommand>),
+    Status(status::StatusArguments),
     Backup(Box<backup::create::BackupArguments>),
     Restore(Box<backup::restore::RestoreArguments>),
 }
@@ -209,7 +210,9 @@ fn run_command() -> ExitCode {
 
 async fn dispatch(global: Global, command: Command) -> Result<()> {
     match command {
-        Command::Status(arguments) => status::run(&global, arguments).await,
+        Command::Status(arguments) | Command::Cluster(ClusterVerb::Status(arguments)) => {
+            status::run(&global, arguments).await
+        }
         Command::Backup(command) => backup::run(&global, command).await,
         Command::Approval(command) => approval::run(&global, command).await,
         Command::Node(arguments) => node::run(&global, arguments).await,

@@ -13,7 +13,6 @@ mod replace_ca;
 mod server;
 mod transfer;
 
-use super::status;
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::options::Global;
 use anyhow::Result;
@@ -51,7 +50,6 @@ pub(crate) enum ClusterCommand {
     MoveNats(move_nats::MoveNatsArguments),
     TransferLeader(transfer::TransferArguments),
     SetHeartbeat(heartbeat_interval::SetHeartbeatArguments),
-    Status(status::StatusArguments),
 }
 
 /// Create a new cluster: its keys and files or, with --server, a complete installation on one host
@@ -161,7 +159,6 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<()> 
         ClusterCommand::MoveNats(arguments) => move_nats::run(global, arguments).await,
         ClusterCommand::SetHeartbeat(arguments) => heartbeat_interval::run(global, arguments).await,
         ClusterCommand::TransferLeader(arguments) => transfer::run(global, &arguments).await,
-        ClusterCommand::Status(arguments) => status::run(global, arguments).await,
     }
 }
 

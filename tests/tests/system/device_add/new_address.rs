@@ -96,18 +96,22 @@ fn the_old_name_is_dropped_only_after_the_online_terminals_have_moved() {
         files() { cat cluster/cluster.toml cluster/nats/*/tls.pem | sha256sum; }"#,
     );
     let before = site.0.run("files");
-    // The servers do not have their new certificate yet, so the terminal cannot follow the last bundle.
+    // Nothing listens at the address in the last bundle, so the terminal cannot follow it.
     for (step, cause) in [
         (":", "no trust bundle"),
         ("publish old-terminals.toml", "://127.0.0.1:"),
-        ("publish cluster/nats/*/terminals.toml", "1 online terminal"),
+        (
+            "sed -E 's/localhost:[0-9]+/localhost:1/' cluster/nats/*/terminals.toml >closed.toml; publish closed.toml",
+            "1 online terminal",
+        ),
     ] {
         site.0.run(step);
         let output = site.0.run("$drop 2>&1 || echo status $?");
-        assert!(output.contains(cause) && output.ends_with("status 5\n"), "{output}");
+        let progress = site.0.run("muster keys status || true");
+        assert!(output.contains(cause) && output.ends_with("status 5\n"), "{output}{progress}");
         assert_eq!(site.0.run("files"), before);
     }
-    site.0.run(r#"deploy; within 120 "$drop""#);
+    site.0.run(r#"deploy; publish cluster/nats/*/terminals.toml; within 120 "$drop""#);
     assert_ne!(site.0.run("files"), before);
 }
 

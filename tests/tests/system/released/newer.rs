@@ -93,7 +93,7 @@ async fn unknown_kinds_from_a_newer_node_are_shown_by_name_alongside_known_ones(
 
     let (status, known) = (newer("status"), run("status"));
     assert!(status.code == known.code && status.stdout.contains("node-1"), "{}", status.stdout);
-    assert!(status.stderr.contains("`ghost`"), "{}", status.stderr);
+    assert!(newer("status --json").stdout.contains("\"ghost\""));
     let refused = newer("device show dev_00000000000000000000000000 --json");
     assert!(refused.code == 4 && refused.stdout.contains(r#""code":"ARCHIVED""#), "{}", refused.stdout);
     let resting = newer("operation reset-breaker --reason looked");
