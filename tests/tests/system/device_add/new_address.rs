@@ -95,6 +95,7 @@ fn the_old_name_is_dropped_only_after_the_online_terminals_have_moved() {
         export drop='muster cluster move-nats --dir cluster --drop 127.0.0.1'
         files() { cat cluster/cluster.toml cluster/nats/*/tls.pem | sha256sum; }"#,
     );
+    site.0.run(r#"within 90 "muster keys status --json | tr -d ' ' | grep '\"online\":1'""#);
     let before = site.0.run("files");
     // Nothing listens at the address in the last bundle, so the terminal cannot follow it.
     for (step, cause) in [
