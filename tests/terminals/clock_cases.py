@@ -66,7 +66,7 @@ def subscriber(days):
 
 
 def wrong_time_service(name, offset):
-    """Like `clock`, but the kernel calls it synchronized, so that a lone node trusts it at once."""
+    """Like `clock`, but the kernel calls it synchronized, so that a node trusts it at once."""
     shell(f"cc -shared -fPIC -o kernel_clock.so '{ROOT}/tests/tests/system/recovery/kernel_clock.c'; echo synchronized >kernel")
     return clock(name, offset).replace("LD_PRELOAD=", "KERNEL_CLOCK=kernel LD_PRELOAD=$PWD/kernel_clock.so:")
 
@@ -174,11 +174,12 @@ def case_two_nodes_start_a_year_ahead():
     cluster = Cluster(OPTIONS, nodes=3)
     terminal = subscriber(30)
 
-    def restart(*offsets):
+    def restart(*offsets, clock=clock):
         for node in cluster.nodes:
             node.kill()
             node.wait()
-        cluster.nodes = [cluster.start_node(at + 1, clock(f"node{at + 1}", offset)) for at, offset in enumerate(offsets)]
+        environments = [clock(f"node{number}", offset) for number, offset in enumerate(offsets, 1)]
+        cluster.nodes = [cluster.start_node(number, it) for number, it in enumerate(environments, 1)]
 
     restart(365 * DAY, 365 * DAY, 0)
     until("the jump is reported", lambda: has_issue("CLOCKS_JUMPED"))
@@ -188,7 +189,7 @@ def case_two_nodes_start_a_year_ahead():
     clock("node1", 0), clock("node2", 0)
     until("the jump is over", lambda: not has_issue("CLOCKS_JUMPED"))
     assert days_ahead() == 0 and terminal.state()["play"]
-    restart(*[29 * DAY] * 3)
+    restart(*[29 * DAY] * 3, clock=wrong_time_service)
     until("a cluster that was off has returned", lambda: days_ahead() == 29)
 
 
