@@ -141,6 +141,25 @@ pub fn is_dash(letter: char) -> bool {
     matches!(letter, '-' | '\u{2010}'..='\u{2015}' | '\u{2212}' | '\u{fe58}' | '\u{fe63}' | '\u{ff0d}')
 }
 
+/// Names what word processors, chats and other formats leave in a line of TOML, because the parser's message would mislead.
+#[must_use]
+pub fn toml_mistake(line: &str) -> Option<String> {
+    let syntax = line.split(['#', '"', '\'']).next()?;
+    let is_typographic =
+        |sign: &char| !sign.is_ascii() && (is_quote(*sign) || is_dash(*sign) || is_blank(*sign));
+    if let Some(sign) = syntax.chars().find(is_typographic) {
+        let number = u32::from(sign);
+        return Some(format!(
+            "U+{number:04X} is a typographic quotation mark, dash or space; type a plain one"
+        ));
+    }
+    if syntax.trim_start().starts_with("```") {
+        return Some("this is a Markdown code fence; remove it".to_owned());
+    }
+    (line.trim_end().ends_with(';') && !line.contains('#'))
+        .then(|| "lines in this file must not end with `;`".to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

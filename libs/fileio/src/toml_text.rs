@@ -1,7 +1,7 @@
 //! Parses a user-written TOML configuration. An error gives the line, column and field. It does not quote the line,
 //! which may contain a password.
 
-use events::text::{is_blank, is_dash, is_quote};
+use events::text::toml_mistake;
 use serde::de::DeserializeOwned;
 
 /// The location and cause of a parse error. Lines and columns count from 1.
@@ -42,7 +42,7 @@ impl TomlError {
         let is_whole_text = before.is_empty() && error.message().starts_with("missing field");
         let field = key_of(written).map(|key| dotted(table, key));
         let field = field.or_else(|| table_of(written).map(str::to_owned)).filter(|_| !is_whole_text);
-        let why = mistake_in(written).unwrap_or_else(|| in_plain_words(error.message().trim()));
+        let why = toml_mistake(written).unwrap_or_else(|| in_plain_words(error.message().trim()));
         TomlError { line, column, field, why }
     }
 }
@@ -61,24 +61,6 @@ impl std::fmt::Display for TomlError {
 }
 
 impl std::error::Error for TomlError {}
-
-/// Names what word processors, chats and other formats leave in a line, because the parser's message would mislead.
-fn mistake_in(line: &str) -> Option<String> {
-    let syntax = line.split(['#', '"', '\'']).next()?;
-    let is_typographic =
-        |sign: &char| !sign.is_ascii() && (is_quote(*sign) || is_dash(*sign) || is_blank(*sign));
-    if let Some(sign) = syntax.chars().find(is_typographic) {
-        let number = u32::from(sign);
-        return Some(format!(
-            "U+{number:04X} is a typographic quotation mark, dash or space; type a plain one"
-        ));
-    }
-    if syntax.trim_start().starts_with("```") {
-        return Some("this is a Markdown code fence; remove it".to_owned());
-    }
-    (line.trim_end().ends_with(';') && !line.contains('#'))
-        .then(|| "lines in this file must not end with `;`".to_owned())
-}
 
 fn in_plain_words(message: &str) -> String {
     match message.rsplit_once(", expected ") {

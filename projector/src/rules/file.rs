@@ -5,6 +5,7 @@ use super::field_names::standard_name;
 use crate::text::{excerpt, near};
 use events::span;
 use events::span::SpanError;
+use events::text::toml_mistake;
 use std::borrow::Cow;
 use std::ops::{Range, RangeInclusive};
 use toml::Spanned;
@@ -58,15 +59,18 @@ impl RuleError {
     pub(crate) fn of_syntax(text: &str, error: &toml::de::Error, begins: &str) -> Self {
         let Some(part) = error.span() else { return RuleError::at(text, None, error.message().trim()) };
         let got = text.get(part.clone()).map(str::trim).unwrap_or_default();
+        let begin = text.get(..part.start).and_then(|before| before.rfind('\n')).map_or(0, |at| at + 1);
+        let line = text[begin..].lines().next().unwrap_or_default();
+        if let Some(mistake) = toml_mistake(line) {
+            return RuleError::at(text, Some(part), format!("invalid TOML: {mistake}"));
+        }
         let what = match error.message().trim() {
             "duplicate key" => format!("`{got}` is defined twice; remove one"),
             message if message.starts_with("string values must be quoted") => {
                 format!("invalid TOML: a string needs quotes, such as \"{}\"", excerpt(got))
             }
             message => {
-                let begin =
-                    text.get(..part.start).and_then(|before| before.rfind('\n')).map_or(0, |at| at + 1);
-                let line = text[begin..].lines().next().unwrap_or_default().trim();
+                let line = line.trim();
                 let hint = match message {
                     message if message.starts_with("unclosed table") && line.ends_with(']') => {
                         "; a name may contain only a-z, 0-9 and `-`"

@@ -88,6 +88,11 @@ impl Login {
         self.newer.push(record);
     }
 
+    /// The log index before which records may have been dropped to make room.
+    pub(crate) fn complete_from(&self) -> Option<LogIndex> {
+        self.older.get(0).map(|record| record.index)
+    }
+
     pub(crate) fn expire(&mut self, through: LogIndex) {
         for list in [&mut self.older, &mut self.newer] {
             if list.get(0).is_some_and(|first| first.index <= through) {

@@ -192,6 +192,34 @@ fn an_erased_customer_keeps_service_and_a_late_payment_is_still_a_duplicate() {
 }
 
 #[test]
+fn an_erasure_whose_audit_record_was_dropped_before_the_upgrade_still_conceals_the_label() {
+    let mut world = World::with_codes(15, 1);
+    world.import(1);
+    let shop = || WriteAttributed { name: "shop".into(), role: "admin".into(), is_person: false }.into();
+    let label = |unit, label: String| {
+        Event::from(UnitsLabelled {
+            labels: vec![UnitLabel { device: device(unit).device, label }],
+            by: "kim".into(),
+        })
+    };
+    world.commit(&[label(1, "PRIVATE".into())]);
+    let labeled_at = world.applied();
+    world.commit(&[shop(), erasure(&world, "PRIVATE").into()]);
+    world.import(2);
+    // The audit log keeps at most this many records of one name. `commit` would check the whole state each time.
+    for number in 0..100_000 {
+        let batch = world.batch(&[shop(), label(2, format!("box-{}", number % 2))], &[]);
+        let payload = events::batch::stamped(world.now(), &batch.encode().unwrap());
+        _ = world.fold.apply(world.applied() + 1, &payload).unwrap();
+    }
+    world.accept(LevelRaised { level: 16 });
+
+    let mut events = [label(1, "PRIVATE".into())];
+    world.fold.conceal_events(labeled_at, &mut events);
+    assert!(!format!("{events:?}").contains("PRIVATE"));
+}
+
+#[test]
 fn a_name_that_is_also_the_label_of_another_customers_device_is_ambiguous() {
     let (mut world, _) = subscriber();
     let labels = vec![UnitLabel { device: terminal::alive(&mut world, 2).id, label: "K-1".into() }];

@@ -141,6 +141,7 @@ fn a_duplicate_or_misplaced_entry_is_rejected_with_its_line() {
     refused(&with("[scenario.a]", "[scenario]"), 2, &["`on` is in a rule without a name"]);
     refused(&with("[scenario.a]", "[[scenario]]"), 1, &["with a name and single brackets"]);
     refused(&with("capacity = 3", "capacity 3"), 4, &["invalid TOML", "`capacity 3`"]);
+    refused(&with("capacity = 3", "capacity =\u{a0}3"), 4, &["U+00A0"]);
     refused(&with("\"replay\"", "replay"), 6, &["needs quotes", "\"replay\""]);
 }
 

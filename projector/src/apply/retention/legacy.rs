@@ -3,7 +3,9 @@
 pub(super) use crate::apply::legacy::keeps_history_forever;
 use crate::apply::working_state::WorkingState;
 use crate::features;
+use crate::state::audit::Login;
 use crate::state::erasures::{Erasures, Owner};
+use crate::state::handle::DeviceHandle;
 use crate::state::license::license_id;
 use events::vocabulary::retention::{CustomerErased, ReferenceKey};
 
@@ -62,6 +64,14 @@ fn inferred_erasures(state: &WorkingState) -> Erasures {
     let records = state.additions.audit.logins.values().flat_map(|login| login.latest_first(|_| false));
     for record in records.filter(|record| record.kind == CustomerErased::KIND) {
         erasures.add(record.index, record.devices.iter().copied().map(Owner::Device));
+    }
+    // An erasure whose record was dropped left no other trace on a device without a license than a missing label.
+    if let Some(index) = state.additions.audit.logins.values().filter_map(Login::complete_from).max() {
+        let is_anonymous = |handle: &DeviceHandle| {
+            state.record(*handle).license.is_none() && state.labels.get(handle.slot()).is_none()
+        };
+        erasures
+            .add(index, state.handles().filter(is_anonymous).map(|it| Owner::Device(state.device_at(it))));
     }
     let last = if erasures.last > 0 { erasures.last } else { state.applied };
     for (at, _) in state.additions.billing.accounts.numbered().filter(|(_, account)| account.is_erased) {

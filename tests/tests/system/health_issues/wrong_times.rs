@@ -3,6 +3,7 @@
 use super::observer::Observer;
 use crate::support::{muster, muster_json};
 use events::ids::NodeId;
+use events::limits::LOG_PAUSE_MILLIS;
 use nodes_api::Status;
 use nodes_api::health_issues::{CLOCK_OFF, CLOCKS_JUMPED, HISTORY_DIFFERS, LOG_TIME_AHEAD, OLDER_DISK};
 use nodes_client::context::Context;
@@ -174,7 +175,9 @@ async fn clocks_two_days_ahead_and_log_time_that_followed_them_are_reported_ever
     let doubts = |status: &Status| crate::recovery::site::reports(status, &CLOCKS_JUMPED);
     status_until(&stage.cluster, "the doubt", doubts).await;
     beats(stage, 6).await;
-    assert!(stage.cluster.statuses().await.iter().all(|status| seconds_ahead(status) == 0));
+    // Log time goes on after a pause, which may be longer than the restart took.
+    let statuses = stage.cluster.statuses().await;
+    assert!(statuses.iter().all(|status| seconds_ahead(status) <= LOG_PAUSE_MILLIS / 1_000), "{statuses:?}");
     std::fs::write(staged.dir.path().join("kernel-clock"), "synchronized").unwrap();
     status_until(&stage.cluster, "the new time", |status| seconds_ahead(status) > TWO_DAYS_SECONDS - 60)
         .await;

@@ -188,13 +188,15 @@ async fn a_restored_server_distrusts_its_clock_and_keeps_its_recovery_point() {
     server.json(&format!("backup restore --config {config} --from backups --until latest"));
 
     server.set_kernel_status("unsynchronized");
-    let status = server.boot(true).await;
+    server.boot(true).await;
+    // The status has a census of the fleet, which may be older than its timestamp.
+    let status = server.until("the restore", |status| status.restore.is_some()).await;
     assert!(server.monthly_license_is_active() && !is_ahead(status.stamp));
     let recovery_point = status.restore.unwrap().recovery_point.unwrap();
     server.until_plays(MONTHLY, &server.authorizers().await).await;
 
     server.set_kernel_status("synchronized");
-    let restore = server.until("the new time", |status| is_ahead(status.stamp)).await.restore.unwrap();
-    assert!(is_ahead(restore.restored_at));
+    let has_moved = |status: &Status| status.restore.as_ref().is_some_and(|it| is_ahead(it.restored_at));
+    let restore = server.until("the real time of the restore", has_moved).await.restore.unwrap();
     assert_eq!(restore.recovery_point, Some(recovery_point));
 }
