@@ -16,11 +16,12 @@ use std::process::Command;
 const FILE_LINES_MAX: usize = 500;
 
 /// Each crate, with the crates that it may import, directly or through each other. The order is that of the imports.
-const CRATES: [(&str, &[&str]); 23] = [
+const CRATES: [(&str, &[&str]); 24] = [
     ("events", &[]),
     ("events/protocol", &["events"]),
     ("libs/fileio", &["events"]),
-    ("projector", &["events/protocol"]),
+    ("projector/ledger", &[]),
+    ("projector", &["events/protocol", "projector/ledger"]),
     ("tests/kit", &["projector"]),
     ("libs/platform", &["libs/fileio"]),
     ("edge-agent", &["events/protocol", "libs/fileio"]),
@@ -225,7 +226,7 @@ fn pure_crates_use_no_clock_file_network_or_entropy() {
         "OsRng",
     ];
     let mut wrong = Vec::new();
-    for path in ["events", "events/protocol", "projector"]
+    for path in ["events", "events/protocol", "projector", "projector/ledger"]
         .into_iter()
         .flat_map(sources_of)
         .filter(|path| !is_for_tests(path))
