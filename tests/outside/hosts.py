@@ -75,13 +75,15 @@ class Hosts:
             "docker", "run", "--detach", "--hostname", host, "--network", self.name,
             *(f"--network-alias={name}" for name in (host, *aliases)),
             "--cap-add", "SYS_ADMIN", "--cap-add", "NET_ADMIN", "--security-opt", "apparmor=unconfined", "--cgroupns", "private",
+            # The guide requires a separate disk there.
+            "--volume", "/srv/muster-backup",
             "--tmpfs", "/run", "--env", "container=docker", self.name, "sh", "-c", (FIRMWARE.format(uuid=uuid) if uuid else "") + BOOT,
         )
         self.wait(host, "systemctl is-active multi-user.target")
 
     def destroy(self, host: str) -> None:
         if host in self.containers:
-            run("docker", "rm", "--force", self.containers.pop(host))
+            run("docker", "rm", "--force", "--volumes", self.containers.pop(host))
 
     def attempt(self, host: str, script: str, user: str = "root") -> subprocess.CompletedProcess[str]:
         command = ["docker", "exec", "--user", user, self.containers[host], "bash", "-euo", "pipefail", "-c", f"cd\n{script}"]
