@@ -19,9 +19,10 @@ struct Audience {
 }
 
 impl Audience {
-    /// The viewers start in shadow mode, so that the first report has all of them.
+    /// Reports wait until every viewer has played, so that the first one has all the evidence.
     async fn start(viewers: [(&str, u8); 3]) -> Self {
         let (site, _) = Protected::with_routes("mode = 'shadow'", "").await;
+        site.reload("\"1s\"", "\"5m\"");
         let mut audience = Audience { site, viewers: Vec::new(), began: Instant::now() };
         for (agent, (customer, networks)) in viewers.into_iter().enumerate() {
             let site = &audience.site;
@@ -31,8 +32,12 @@ impl Audience {
             site.run(&format!("license set {} --customer {customer}", license.unwrap()));
             audience.viewers.push((site.player(agent).await, networks));
         }
-        audience.play().await;
         audience.site.reload("'shadow'", "'enforce'");
+        audience.site.expect_metric("shadow_mode 0").await;
+        audience.play().await;
+        audience.site.reload("\"5m\"", "\"5s\"");
+        audience.play_for_reports(1).await;
+        audience.site.reload("\"5s\"", "\"1s\"");
         audience
     }
 
@@ -58,8 +63,8 @@ impl Audience {
         metrics.lines().find_map(sent).unwrap()
     }
 
-    async fn play_for_some_reports(&mut self) {
-        let last = self.reports_sent().await + REPORTS;
+    async fn play_for_reports(&mut self, count: u64) {
+        let last = self.reports_sent().await + count;
         let are_sent = async || {
             self.play().await;
             Ok((self.reports_sent().await >= last).then_some(()))
@@ -85,13 +90,13 @@ impl Audience {
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_is_flagged_and_no_home_is_learned_while_a_cdn_hides_the_viewers() {
     let mut audience = Audience::start(["C-1", "C-2", "C-3"].map(|it| (it, ABOVE_THE_LIMIT))).await;
-    audience.play_for_some_reports().await;
+    audience.play_for_reports(REPORTS).await;
     assert!(audience.has_health_issue());
     assert_eq!(audience.flagged(), [false; 3]);
 
     // One viewer alone would prove nothing.
     audience.viewers.truncate(1);
-    audience.play_for_some_reports().await;
+    audience.play_for_reports(REPORTS).await;
     assert_eq!(audience.flagged(), [false; 3]);
     assert_eq!(audience.logged("ServiceAddressesSeen"), "");
 
@@ -110,7 +115,7 @@ async fn nobody_is_flagged_and_no_home_is_learned_while_a_cdn_hides_the_viewers(
 async fn the_first_viewer_above_the_network_limit_is_not_flagged_if_the_others_show_the_cdn() {
     let viewers = [("C-1", ABOVE_THE_LIMIT), ("C-2", WITHIN_THE_LIMIT), ("C-3", WITHIN_THE_LIMIT)];
     let mut audience = Audience::start(viewers).await;
-    audience.play_for_some_reports().await;
+    audience.play_for_reports(REPORTS).await;
     assert_eq!(audience.flagged(), [false; 3]);
     assert!(audience.has_health_issue());
 }
@@ -119,7 +124,7 @@ async fn the_first_viewer_above_the_network_limit_is_not_flagged_if_the_others_s
 async fn one_customer_who_imitates_a_cdn_is_flagged() {
     let mut audience = Audience::start([("C-1", ABOVE_THE_LIMIT); 3]).await;
     let are_flagged = async || {
-        audience.play_for_some_reports().await;
+        audience.play_for_reports(REPORTS).await;
         Ok((audience.flagged() == [true; 3]).then_some(()))
     };
     wait::answer("all three are flagged", PATIENCE, are_flagged).await.unwrap();

@@ -198,12 +198,19 @@ impl Drill {
         new.start().await;
         self.workload.recover(&new.context());
         self.add(new);
+        // An old site yields by comparing clocks. If they differ, only a terminal can confirm the recovery.
+        if self.sites.iter().any(|site| site.clock_offset != 0) {
+            self.await_statement().await;
+        }
     }
 
     async fn await_statement(&mut self) {
         let site = self.current();
-        let data = site.path(&site.data());
-        let statement = || HistoryRecord::read(&OsDisk, &data).ok()?.statements.pop();
+        let data = site.path(&site.config(site.ids()[0])).with_file_name("data");
+        let statement = || {
+            let record = HistoryRecord::read(&OsDisk, &data).ok()?;
+            record.statement_of(record.generation).map(drop)
+        };
         tests::wait::until("the signed statement", statement).await;
     }
 
