@@ -291,7 +291,11 @@ class Comparison:
         """Whether paid periods decide the service in this range anyway, as they do after an ordinary plan change."""
         for time in self.edges(periods, starts, until):
             plans = [it.offer.plan for it in self.grants if not it.offer.is_add_on and it.kind == "paid" and it.starts <= time < it.until]
-            if self.plan_at(periods, time) not in plans:
+            running = [it for it in periods if it.get("plan") and it["starts"] <= time < (it["until"] or time + 1)]
+            latest = max((it["starts"] for it in running), default=None)
+            # Periods that start together give the entitlements of all.
+            together = {it["plan"] for it in running if it["starts"] == latest}
+            if not {self.plan_at(periods, time), *together} <= set(plans):
                 return False
         return True
 
@@ -302,7 +306,7 @@ class Comparison:
         period = {"reference": reference, "starts": grant.starts, "until": until}
         if grant.kind == "paid":
             return Request("payments", "paid in Stripe", {**period, "plan": plan})
-        reason = {"pending": "the payment is processing", "trial": "a trial in Stripe", "anchor": "free until the billing anchor"}[grant.kind]
+        reason = {"pending": "the payment is expected", "trial": "a trial in Stripe", "anchor": "free until the billing anchor"}[grant.kind]
         free = Request("payments", reason, {**period, "goodwill": True})
         return Request("payments", reason, {**period, "plan": plan, "trial": True}, fallback=free) if grant.kind == "trial" and plan else free
 

@@ -42,6 +42,18 @@ def has_ended(subscription: Object) -> bool:
     return subscription["status"] in ("canceled", "incomplete_expired")
 
 
+def stopped_at(subscription: Object) -> int:
+    """When it was canceled or paused. It is 0 if it is neither, and 1 if Stripe gives no time."""
+    if subscription["status"] not in ("canceled", "paused"):
+        return 0
+    return int(pick(subscription, "ended_at", "status_details.paused.transitioned_at") or 0) * 1000 or 1
+
+
+def due_date(invoice: Object) -> int:
+    """When an invoice that the customer pays by hand becomes overdue. It is 0 for one that Stripe charges."""
+    return int(invoice.get("due_date") or 0) * 1000 if invoice.get("collection_method") == "send_invoice" else 0
+
+
 def period_end(subscription: Object) -> int:
     return int(max(it.get("current_period_end") or 0 for it in [subscription, *subscription["items"]["data"]])) * 1000
 
@@ -216,9 +228,9 @@ class Service:
         return [it for it in lines if it.is_credit and it.status != "void"]
 
     def final_credits(self) -> list[Line]:
-        """The credits for a cancellation that no invoice has collected. Other pending prorations wait for their invoice."""
+        """The credits for a cancellation or a pause that no invoice has collected. Other pending prorations wait for their invoice."""
         lines = [Line(it, None, pick(it, "parent.subscription_details.subscription", "subscription")) for it in self.account.pending_items]
-        ends = {key: it["ended_at"] * 1000 for key, it in self.account.subscriptions.items() if it["status"] == "canceled"}
+        ends = {key: stopped_at(it) for key, it in self.account.subscriptions.items() if stopped_at(it)}
         return [it for it in lines if it.is_credit and it.subscription in ends and it.starts > ends[it.subscription] - HOUR]
 
     def credited_line(self, credit: Line) -> Line | None:
@@ -252,7 +264,7 @@ class Service:
     def continues(self, subscription: str, box: int) -> bool:
         """Whether further invoices will pay for the box's time."""
         status = self.account.subscriptions[subscription]["status"]
-        is_live = status not in ("canceled", "incomplete", "incomplete_expired")
+        is_live = status not in ("canceled", "incomplete", "incomplete_expired", "paused")
         return is_live and any(not offer.is_add_on for _, offer in self.items(subscription, box))
 
     def grants(self, subscription: str, box: int, refunded: set[str]) -> list[Grant]:
@@ -277,14 +289,16 @@ class Service:
             return [replace(paid, kind="trial", full_until=end, until=until if paid.is_cut else end, is_replaced=is_replaced)]
 
         finalized = (pick(invoice, "status_transitions.finalized_at") or invoice["created"]) * 1000
-        limit = min(line.until, max(line.starts, finalized) + PENDING_MAX)
+        limit = min(line.until, due_date(invoice) or max(line.starts, finalized) + PENDING_MAX)
         pending = replace(paid, reference=f"{line.reference}/pending", kind="pending", full_until=limit, until=line.starts)
         if line.status == "paid":
             return [replace(paid, until=line.starts, is_refunded=True) if line.number in refunded else paid, pending]
-        is_processing = False if line.status == "void" else self.account.processing.get(str(line.number))
-        if is_processing is None:
+        is_expected = False if line.status == "void" else self.account.processing.get(str(line.number))
+        if due_date(invoice):
+            is_expected = line.status == "open"
+        if is_expected is None:
             return []
-        return [replace(pending, until=min(limit, until), paid_until=until) if is_processing else pending]
+        return [replace(pending, until=min(limit, until), paid_until=until) if is_expected else pending]
 
     def free_grants(self, state: Object, box: int) -> list[Grant]:
         """The time of a trial, or before a billing anchor, for which Stripe has issued no invoice."""

@@ -32,7 +32,8 @@ BODY_BYTES_MAX = 1 << 20
 BOXES_MAX = 1000
 CUTS_MAX = 25
 GRACE_MAX = 30 * DAY
-INVOICE_EVENTS = ("invoice.paid", "invoice.payment_failed", "invoice.voided")
+RATE_LIMIT_PAUSES = (0.5, 1, 2, 4, 8)
+INVOICE_EVENTS = ("invoice.finalized", "invoice.paid", "invoice.payment_failed", "invoice.voided")
 SUBSCRIPTION_EVENTS = ("customer.subscription.created", "customer.subscription.updated", "customer.subscription.deleted")
 PAYMENT_EVENTS = ("charge.refunded", "charge.dispute.closed", "payment_intent.processing", "payment_intent.payment_failed")
 log = logging.getLogger("muster")
@@ -119,6 +120,12 @@ def send(known: Object, request: Request) -> None:
 
 
 def read(path: str, **query: Any) -> Any:
+    """Stripe's library does not retry a request that exceeds the rate limit."""
+    for seconds in RATE_LIMIT_PAUSES:
+        try:
+            return STRIPE.raw_request("get", f"/v1/{path}", **query).data
+        except stripe.RateLimitError:
+            time.sleep(seconds)
     return STRIPE.raw_request("get", f"/v1/{path}", **query).data
 
 
@@ -196,7 +203,8 @@ def read_account(customer: str, named: str | None, reported: Object) -> Account:
         is_recent = any(it["period"]["end"] * 1000 + GRACE_MAX > now() for it in invoice["lines"]["data"])
         if billing.subscription_of(invoice) and (is_recent or billing.number_of(invoice) == named):
             read_payment_state(account, invoice, reported)
-    if any(it["status"] == "canceled" and billing.period_end(it) > max(now(), it["ended_at"] * 1000) for it in subscriptions.values()):
+    stopped = [it for it in subscriptions.values() if billing.stopped_at(it)]
+    if any(it["status"] == "paused" or billing.period_end(it) > max(now(), billing.stopped_at(it)) for it in stopped):
         account.pending_items = read_if_allowed("invoice items", "invoiceitems", customer=customer, pending=True) or []
     return account
 
@@ -254,7 +262,7 @@ def advice_for_plan(device: str, known: Object) -> str | None:
             return (
                 f"{device} has a prepaid license; if this customer owns the terminal, move its time with "
                 f"`muster license cancel {holder['license']} --now --keep-code FILE --reason TEXT` and "
-                f"`muster license pay {known['license']} --code --yes --reason TEXT`, which reads that code from standard input, "
+                f"`muster license pay {known['license']} --code --reason TEXT`, which reads that code from standard input, "
                 "and then run `reconcile`"
             )
     return None

@@ -166,3 +166,5 @@ pub const DOUBTED_JUMPS: u16 = 16;
 pub const LISTED_ERASURES: u16 = 16;
 /// A restore repeats security changes in batches, and defers those whose subject it has lost.
 pub const REPEATED_CHANGES: u16 = 16;
+/// Paid time carries its plan, and one timeline says which plan applies. New plans have a grace period.
+pub const TIMELINE: u16 = 16;

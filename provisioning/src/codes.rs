@@ -43,6 +43,8 @@ pub enum TopUpKind {
     AnyPlan,
     #[serde(rename = "same_plan_top_up")]
     SamePlan,
+    #[serde(rename = "own_plan_top_up")]
+    OwnPlan,
 }
 
 /// The plan that each code of a batch grants, and its reseller.
@@ -110,7 +112,7 @@ pub enum RowError {
     NoReason,
     #[error("`{0}` must be a whole number of seconds")]
     Seconds(&'static str),
-    #[error("`kind` must be top_up, same_plan_top_up, or empty")]
+    #[error("`kind` must be top_up, own_plan_top_up, same_plan_top_up, or empty")]
     Kind,
 }
 
@@ -276,6 +278,7 @@ impl IssuedCodes {
             let top_up = match has_kind.then(|| row.cell(COLUMNS.len()).to_ascii_lowercase()).as_deref() {
                 None | Some("") => None,
                 Some("top_up") => Some(TopUpKind::AnyPlan),
+                Some("own_plan_top_up") => Some(TopUpKind::OwnPlan),
                 Some("same_plan_top_up") => Some(TopUpKind::SamePlan),
                 Some(_) => return Err(RowError::Kind),
             };

@@ -82,7 +82,7 @@ class Invoice:
     def __init__(self, subscription, lines):
         self.subscription, self.stripe, self.lines = subscription, subscription.stripe, lines
         self.id, self.number, self.status = f"in_{next(serial)}", None, "draft"
-        self.created, self.finalized, self.paid_at = self.stripe.now, None, None
+        self.created, self.finalized, self.paid_at, self.due_date = self.stripe.now, None, None, None
         self.total = sum(line.amount for line in lines)
         self.amount_due, self.amount_paid, self.credit_notes = max(self.total, 0), 0, 0
         self.intent, self.intent_status = f"pi_{self.id}", "requires_payment_method"
@@ -94,13 +94,16 @@ class Invoice:
         self.stripe.invoices.append(self)
 
     def finalize(self, payment):
-        """`payment` is `card`, `declined`, `debit` or `failing debit`. All but the first can come with the days until the outcome."""
+        """`payment` is `card`, `declined`, `debit`, `failing debit` or `invoice`. All but the first can come with the days until the outcome."""
         method, days = (payment, None) if isinstance(payment, str) else payment
         self.status, self.finalized = "open", self.stripe.now
         self.number = f"{self.subscription.customer[4:].upper()}-{sum(bool(it.number) for it in self.stripe.invoices_of(self.subscription.customer)) + 1:04}"
         if method == "card" or not self.amount_due:
             return self.pay()
-        if method == "declined":
+        if method == "invoice":
+            self.due_date = self.stripe.now + 30 * DAY
+            self.stripe.emit("invoice.finalized", self.subscription, self.render())
+        elif method == "declined":
             self.stripe.emit("invoice.payment_failed", self.subscription, self.render())
         else:
             self.intent_status = "processing"
@@ -144,6 +147,7 @@ class Invoice:
             "invoice", id=self.id, number=self.number, customer=self.subscription.customer, status=self.status, created=self.created,
             total=self.total, amount_paid=self.amount_paid, post_payment_credit_notes_amount=self.credit_notes,
             period_start=self.created - 30 * DAY, period_end=self.created, lines=embedded(self.render_lines()),
+            collection_method="send_invoice" if self.due_date else "charge_automatically", due_date=self.due_date,
             status_transitions={"finalized_at": self.finalized, "paid_at": self.paid_at},
             parent={"type": "subscription_details", "subscription_details": details},
         )
@@ -182,7 +186,7 @@ class Subscription:
         self.created = self.period_start = stripe.now
         self.anchor = stripe.now + round((trial or anchor) * DAY)
         self.trial_end = self.anchor if trial else None
-        self.ended_at, self.reason, self.cancel_at_period_end = None, None, False
+        self.ended_at, self.reason, self.cancel_at_period_end, self.paused_at = None, None, False, None
         stripe.subscriptions.append(self)
         if trial or anchor:
             self.set_period(self.anchor)
@@ -240,6 +244,8 @@ class Subscription:
         return self.invoice(lines, delay)
 
     def renew(self):
+        if self.paused_at:
+            return
         if self.cancel_at_period_end:
             return self.cancel()
         self.start_period(delay=HOUR)
@@ -273,9 +279,23 @@ class Subscription:
             self.pending = []
         self.emit("deleted")
 
+    def pause(self):
+        """The credit for the unused time waits for the next invoice."""
+        self.paused_at = self.stripe.now
+        for name in self.items:
+            self.credit(name)
+        self.emit("updated")
+
+    def resume(self):
+        self.paused_at, self.anchor = None, self.stripe.now
+        self.start_period()
+        self.emit("updated")
+
     def status(self):
         if self.ended_at:
             return "canceled"
+        if self.paused_at:
+            return "paused"
         if self.stripe.now < (self.trial_end or 0):
             return "trialing"
         return "past_due" if any(it.status == "open" and it.intent_status != "processing" for it in self.invoices[-1:]) else "active"
@@ -292,6 +312,8 @@ class Subscription:
             billing_cycle_anchor=self.anchor, billing_mode={"type": self.mode}, trial_start=self.trial_end and self.created, trial_end=self.trial_end,
             latest_invoice=self.invoices[-1].id if self.invoices else None, items=embedded(self.render_items()),
         )
+        if self.paused_at:
+            subscription["status_details"] = {"paused": {"transitioned_at": self.paused_at}}
         return {**subscription, "current_period_end": self.period_end} if self.is_old else subscription
 
 

@@ -154,6 +154,27 @@ def test_a_cancellation_without_credit_keeps_the_paid_time(s):
     s.expect_on(30, NOTHING)
 
 
+def test_a_paused_subscription_stops_until_it_is_resumed(s):
+    subscription = s.subscribe({"base": "basic_year", "pack": "football_year"})
+    s.go(30)
+    subscription.pause()
+    s.expect_on(30, NOTHING)
+    assert "0 differed" in s.run()
+    s.go(60)
+    subscription.resume()
+    s.expect_on(60, BASIC | FOOTBALL)
+    s.expect_on(420, BASIC | FOOTBALL)
+
+
+def test_an_invoice_with_time_to_pay_plays_until_it_is_overdue(s):
+    s.subscribe("basic_year", payment=("invoice", 40))
+    s.subscribe("basic_year", s.other, payment=("invoice", 20))
+    s.expect(BASIC, BASIC)
+    s.expect_on(29, BASIC, BASIC)
+    s.expect_on(30, NOTHING, BASIC)
+    s.expect_on(40, BASIC, BASIC)
+
+
 def test_each_box_has_a_license(s):
     subscription = s.subscribe({"base": ("basic", 2), "pack": ("football", 1)}, f"{s.device}, {s.other}")
     s.expect(BASIC | FOOTBALL, BASIC)

@@ -22,6 +22,8 @@ class Api(BaseHTTPRequestHandler):
     # The IDs of the objects that lists leave out.
     hidden = frozenset()
     requests = 0
+    # How many of the next requests exceed the rate limit.
+    limited = 0
 
     def do_GET(self):
         status, text = Api.respond(self.path)
@@ -37,6 +39,9 @@ class Api(BaseHTTPRequestHandler):
         path, query = url.path.split("/")[2:], dict(urllib.parse.parse_qsl(url.query))
         Api.requests += 1
         try:
+            if Api.limited:
+                Api.limited -= 1
+                raise Failure(429, "too many requests")
             if Api.fails and Api.fails(path, query):
                 raise Failure(500, "api_error")
             status, body = 200, Api.answer(path, query)

@@ -91,6 +91,15 @@ def test_a_run_that_is_not_complete_fails(s):
     s.expect(BASIC, BASIC, NOTHING)
 
 
+def test_a_run_waits_for_the_rate_limit(s):
+    s.subscribe()
+    s.lose_events()
+    with patch("time.sleep") as sleep, patch.object(Api, "limited", 3):
+        s.run()
+    assert sleep.call_count == 3
+    s.expect(BASIC)
+
+
 def test_a_test_mode_key_removes_nothing(s):
     s.subscribe({"base": "basic", "pack": "football"})
     s.deliver()
@@ -147,11 +156,11 @@ def test_what_support_has_added_stays(s):
     harness.support(s.device, "add-ons", add_ons=["football"], until=s.millis(20))
     harness.support(s.device, "add-ons", add_ons=["kids"])
     harness.support(s.device, "payments", reference="outage", credit_seconds=5 * DAY)
-    harness.support(s.device, "payments", reference="cash", starts=s.millis(1), until=s.millis(25))
     subscription.update({"base": "basic_year", "pack": "football_year"})
     s.go(10)
     subscription.cancel(prorate=True)
     s.deliver()
+    harness.support(s.device, "payments", reference="cash", starts=s.millis(1), until=s.millis(25))
     s.run()
     s.expect_on(19, BASIC | FOOTBALL | {"kids"})
     s.expect_on(20, BASIC | {"kids"})

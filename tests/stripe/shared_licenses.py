@@ -167,7 +167,8 @@ def test_shared_prepaid_time_follows_the_subscription(s):
     s.expect(SPORTS)
     s.repeat_events()
     subscription.cancel()
-    s.expect_on(59, SPORTS)
+    s.expect_on(29, SPORTS)
+    s.expect_on(59, BASIC)
     s.expect_on(60, NOTHING)
 
 

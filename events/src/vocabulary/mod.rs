@@ -91,7 +91,7 @@ pub use session::SessionResumed;
 pub use signal::{CodesRefused, ConnectionSeen, ConnectionsLeaked, CustomerKeySet};
 pub use subscription::{
     CodeRestored, DeviceMarkedStolen, LicenseChangeUndone, LicenseConvertedToCode, LicensePaused,
-    LicenseToppedUp, PlanChanged, StolenMarkLifted, TopUpCodesIssued,
+    LicenseToppedUp, OwnPlanTopUpsIssued, PlanChanged, StolenMarkLifted, TopUpCodesIssued,
 };
 pub use update::{UpdateAborted, UpdateCreated, UpdatePaused, UpdateResumed};
 
@@ -316,6 +316,7 @@ vocabulary! {
     182 => QuotaChanged since 15,
     183 => ChangesRepeated since 16,
     184 => LostImportsAllowed since 16,
+    185 => OwnPlanTopUpsIssued since 16,
     198 => ClockJumpDoubted since 16,
     old:
 }

@@ -27,6 +27,13 @@ pub struct TopUpCodesIssued {
     pub same_plan: bool,
 }
 
+/// Top-up codes for a license of any plan, whose time has the plan of the codes.
+#[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
+pub struct OwnPlanTopUpsIssued {
+    #[serde(flatten)]
+    pub codes: CodesIssued,
+}
+
 /// The term of an unused code is added to a license, and the code is used up.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct LicenseToppedUp {

@@ -455,6 +455,7 @@ fn subscriptions() -> Vec<Event> {
     };
     vec![
         PlanChanged { license, name, entitlements, starts: time, by: by(), reason: reason() }.into(),
+        events::vocabulary::OwnPlanTopUpsIssued { codes: codes.clone() }.into(),
         TopUpCodesIssued { codes, same_plan: true }.into(),
         LicenseToppedUp { license, code, by: by(), reason: reason() }.into(),
         LicensePaused { license, until: time, by: by(), reason: reason() }.into(),

@@ -371,7 +371,7 @@ pub struct DefinePlan {
     /// The lifetime of the license tokens of new licenses. Defaults to the present value, or to 72 hours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_seconds: Option<u32>,
-    /// How long service continues after a paid period has run out, at most 30 days. Defaults to the present value, or to 0.
+    /// How long service continues after a paid period has run out, at most 30 days. Defaults to the present value, or to 3 days.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_seconds: Option<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -37,7 +37,10 @@ pub struct IssueCodes {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TopUp {
+    /// Any license. The time continues the license's plan.
     AnyPlan,
+    /// Any license. The time has the code's plan.
+    OwnPlan,
     /// Only licenses whose plan has the same name as the code's plan.
     SamePlan,
 }

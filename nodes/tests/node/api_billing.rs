@@ -100,9 +100,12 @@ async fn a_payment_during_a_pause_keeps_its_date() {
 async fn refunding_a_card_keeps_a_later_period() {
     let shop = Shop::open().await;
     let topped_up = shop.v2("top-up", json!({ "code": shop.sell(&[], Some("any_plan")).await })).await;
-    assert_eq!(shop.pay_until(500).await["term"]["ends"], shop.day(514));
+    // The year of the first code waits for the period.
+    let days =
+        |license: &Value| (license["term"]["ends"].as_u64().unwrap() + 60_000 - shop.day(0)) / 86_400_000;
+    assert_eq!(days(&shop.pay_until(500).await), 500 + 365 + 14);
     let refunded = shop.v2("refunds", json!({ "reference": topped_up["payments"][1]["reference"] })).await;
-    assert_eq!(refunded["term"]["ends"], shop.day(500));
+    assert_eq!(days(&refunded), 500 + 365);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -232,7 +235,8 @@ async fn a_cancellation_moves_and_is_withdrawn_independently_of_the_plan() {
         &shop.done(&shop.path(2, "payments"), json!({ "reference": "in-1", "until": shop.day(500) })).await,
     );
     let license = shop.v2("cancellation/withdraw", json!({})).await;
-    assert_eq!((&license["plan"], &license["term"]["ends"]), (&json!("sports"), &json!(shop.day(500))));
+    let days = (license["term"]["ends"].as_u64().unwrap() + 60_000 - shop.day(0)) / 86_400_000;
+    assert_eq!((&license["plan"], days), (&json!("sports"), 500 + 365));
 }
 
 #[tokio::test(flavor = "multi_thread")]

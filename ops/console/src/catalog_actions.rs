@@ -53,7 +53,7 @@ async fn issue(console: &Console, form: &Form) -> Result<Response> {
     let count = (1..=CODES_MAX).find(|count| is_number(form.get("count"), *count));
     let count = count.context("enter 1 to 1,000 codes; for more, use `muster code issue`")?;
     let top_up = match form.get("kind") {
-        "top-up" => Some(TopUpKind::AnyPlan),
+        "top-up" => Some(TopUpKind::OwnPlan),
         "same-plan" => Some(TopUpKind::SamePlan),
         _ => None,
     };

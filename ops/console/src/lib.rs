@@ -18,7 +18,6 @@ mod guard;
 mod license_actions;
 mod live;
 mod pages;
-mod postponement;
 mod sale_actions;
 mod selection;
 mod start_rollout;

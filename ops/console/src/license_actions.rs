@@ -4,7 +4,6 @@ use super::actions::signature;
 use super::device_actions::meant;
 use super::form::Form;
 use super::pages::license_preview::preview;
-use super::postponement::Postponement;
 use super::time_zone::{future_date, zone};
 use super::{Console, Notice, Shared};
 use anyhow::{Context as _, Result, bail};
@@ -24,7 +23,7 @@ use nodes_client::confirmation::{Confirmation, Stop};
 use ops_present::times::{self, TimeRole, Unit};
 use ops_present::views::ledger::term_summary;
 use ops_present::views::sales::entitlements_text;
-use projector::view::{HoldView, LicenseDetails, LicenseTerm};
+use projector::view::{HoldView, LicenseDetails};
 
 pub(super) const NEW_CODE: &str = "Read or send the new code to the customer. It is shown only once";
 const PREVIEWED: [&str; 13] = [
@@ -63,16 +62,7 @@ impl Change<'_> {
     async fn preview(&self, back: &str) -> Result<Response> {
         let before = self.read().await?;
         match Confirmation::DryRun.during(Box::pin(self.send(before.version))).await {
-            (_, Some(Stop::DryRun(mut impact))) => {
-                if let Some(term) = &mut impact.result
-                    && let Some(postponement) = self.postponement(&before, term)
-                {
-                    // The postponement makes the other warnings untrue.
-                    let shop = (self.action == "pause" && impact.shop_keeps_billing != Some(false))
-                        .then(|| projector::view::shop_advice("pause"));
-                    impact.warning =
-                        Some(Vec::from_iter(shop.into_iter().chain([postponement.preview(term)])).join("; "));
-                }
+            (_, Some(Stop::DryRun(impact))) => {
                 Ok(preview(self.console, &before, &impact, self.action, self.form, back).into_response())
             }
             (answer, _) => answer.and_then(|_| bail!("the cluster returned no preview")),
@@ -80,16 +70,9 @@ impl Change<'_> {
     }
 
     async fn apply(&self) -> Result<Notice> {
-        let before = self.read().await?;
-        let Some(mut changed) = Box::pin(self.send(self.previewed_version().unwrap_or_default())).await?
-        else {
+        let Some(changed) = Box::pin(self.send(self.previewed_version().unwrap_or_default())).await? else {
             return Ok(self.result(&self.read().await?).into());
         };
-        if let Some(postponement) = self.postponement(&before, &changed.license.term) {
-            let applied =
-                postponement.apply(&self.console.api, signature(self.console, self.form), &mut changed);
-            Box::pin(applied).await.context("the change was recorded, but the later dates did not move")?;
-        }
         let mut text = self.result(&changed.license);
         if changed.duplicate {
             text = format!("Nothing needed to change. {text}");
@@ -99,11 +82,6 @@ impl Change<'_> {
         }
         let page = (self.action == "detach").then(|| format!("/license/{}", self.license));
         Ok(Notice { code: changed.code, warnings: Vec::from_iter(changed.warning), page, ..text.into() })
-    }
-
-    fn postponement<'a>(&self, before: &'a LicenseDetails, after: &LicenseTerm) -> Option<Postponement<'a>> {
-        let starts = zone().time(self.form.get("starts"), times::now(), TimeRole::Start).ok();
-        Postponement::of(before, starts, after).filter(|_| matches!(self.action, "pause" | "lift"))
     }
 
     async fn read(&self) -> Result<LicenseDetails> {

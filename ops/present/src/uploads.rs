@@ -38,6 +38,7 @@ pub async fn register_codes(api: &Api, codes: &IssuedCodes, reference: Option<St
 pub fn top_up_of(kind: TopUpKind) -> TopUp {
     match kind {
         TopUpKind::AnyPlan => TopUp::AnyPlan,
+        TopUpKind::OwnPlan => TopUp::OwnPlan,
         TopUpKind::SamePlan => TopUp::SamePlan,
     }
 }

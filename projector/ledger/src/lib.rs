@@ -21,8 +21,8 @@ pub use walk::Credit;
 /// The end of time that has no end.
 pub const NEVER: u64 = u64::MAX;
 
-/// Service continues through a gap of up to one day between two periods, because many shops end a period on the day or the
-/// second before the next one starts.
+/// Service continues through a gap of up to one day before a period, because many shops start a period on the day or the
+/// second after the paid time.
 pub const BRIDGED_MILLIS: u64 = 86_400_000;
 
 #[cfg(test)]

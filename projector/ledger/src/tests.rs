@@ -15,7 +15,11 @@ fn period(kind: GrantKind, plan: impl Into<Option<char>>, time: Range<u64>) -> G
 }
 
 fn credit(plan: impl Into<Option<char>>, from: u64, length: u64) -> Grant<char> {
-    Grant { plan: plan.into(), kind: Paid, time: GrantTime::Credit { from: from * DAY, millis: length * DAY } }
+    Grant {
+        plan: plan.into(),
+        kind: Paid,
+        time: GrantTime::Credit { from: from * DAY, millis: length * DAY },
+    }
 }
 
 fn change(plan: char, requested: u64, starts: u64) -> Vec<PlanChange<char>> {
@@ -57,6 +61,7 @@ fn the_paid_period_that_started_last_decides() {
 fn credit_waits_for_periods_and_runs_oldest_first() {
     let cards = [credit('A', 0, 2), credit('B', 0, 2), period(Paid, 'C', 1..3)];
     assert_eq!(served(&account(cards)), "A C C A B B");
+    assert_eq!(served(&account([credit('A', 0, 2), period(Paid, 'C', 3..4)])), "A A A C");
     let lifetime = Grant { time: GrantTime::Credit { from: 0, millis: NEVER }, ..credit('A', 0, 0) };
     let timeline = account([lifetime, period(Paid, 'B', 1..2)]).timeline();
     assert!(timeline.since(0).iter().all(|segment| segment.source.is_served()));
@@ -73,12 +78,16 @@ fn a_pause_turns_time_into_credit_of_its_plan() {
 
 #[test]
 fn credit_does_not_run_during_a_cancellation() {
-    assert_eq!(served(&Account { cancellations: vec![days(1..3)], ..account([credit('A', 0, 3)]) }), "A - - A A");
+    assert_eq!(
+        served(&Account { cancellations: vec![days(1..3)], ..account([credit('A', 0, 3)]) }),
+        "A - - A A"
+    );
 }
 
 #[test]
 fn trials_goodwill_and_add_ons_only_add() {
     assert_eq!(served(&account([period(Paid, 'A', 0..3), period(Trial, 'B', 1..2)])), "A AB A");
+    assert_eq!(served(&account([period(Goodwill, None, 0..3), period(Paid, 'A', 1..2)])), "L A L");
     assert_eq!(served(&account([credit('A', 0, 2), period(Trial, 'B', 1..3)])), "A AB AB A");
     assert_eq!(served(&account([period(Paid, 'A', 0..2), period(AddOn, 'B', 1..5)])), "A AB");
 }

@@ -32,7 +32,7 @@ pub enum Source {
     Period,
     Trial,
     Goodwill,
-    /// A short gap between two periods.
+    /// A short gap before a period.
     Gap,
     Credit,
     /// A pause turns a period into credit.

@@ -28,6 +28,7 @@ struct Period<P> {
     time: Range<u64>,
     kind: GrantKind,
     plans: Vec<P>,
+    names_plan: bool,
 }
 
 pub(crate) struct Walk<'a, P> {
@@ -87,9 +88,12 @@ impl<'a, P: Clone + Ord> Walk<'a, P> {
         for edge in edges.into_iter().take_while(|edge| *edge <= stop) {
             while walk.now < edge {
                 let is_paused = walk.now >= account.opens && paused.contains(walk.now);
-                match covered.contains(walk.now) {
-                    true => walk.use_period(edge, is_paused),
-                    false => walk.use_credit(edge, is_paused || canceled.contains(walk.now)),
+                match covered.next(walk.now) {
+                    Some(period) if period.contains(&walk.now) => walk.use_period(edge, is_paused),
+                    next => {
+                        let is_stopped = is_paused || canceled.contains(walk.now);
+                        walk.use_credit(edge, is_stopped, next.map(|period| period.start));
+                    }
                 }
             }
             walk.gifts.retain(|gift| gift.time.end > edge);
@@ -113,7 +117,7 @@ impl<'a, P: Clone + Ord> Walk<'a, P> {
             Event::Grant(Grant { time: GrantTime::Period(time), .. }) if time.is_empty() => {}
             Event::Grant(Grant { plan, kind, time: GrantTime::Period(time) }) => {
                 let plans = plan.clone().map_or_else(|| self.continued(), |plan| vec![plan]);
-                let period = Period { time: time.clone(), kind: *kind, plans };
+                let period = Period { time: time.clone(), kind: *kind, plans, names_plan: plan.is_some() };
                 if *kind == GrantKind::Paid {
                     self.change_applies_to_credit &= plan.is_none();
                     self.paid.push(period);
@@ -159,7 +163,11 @@ impl<'a, P: Clone + Ord> Walk<'a, P> {
                 (source, self.next_credit().unwrap_or(Plans::of(Vec::new())))
             }
         };
-        gifts().rev().for_each(|gift| plans.add(&gift.plans));
+        for gift in gifts().rev() {
+            if gift.names_plan || plans.iter().next().is_none() {
+                plans.add(&gift.plans);
+            }
+        }
         let time = self.now..until;
         self.advance(until, if is_paused { Source::Saved } else { source }, plans);
         if is_paused {
@@ -181,8 +189,11 @@ impl<'a, P: Clone + Ord> Walk<'a, P> {
         plans
     }
 
-    fn use_credit(&mut self, until: u64, is_stopped: bool) {
+    fn use_credit(&mut self, until: u64, is_stopped: bool, next_period: Option<u64>) {
+        let has_run_out = self.segments.last().is_some_and(|last| last.source.is_served());
+        let is_gap = has_run_out && next_period.is_some_and(|starts| starts - self.now <= BRIDGED_MILLIS);
         match self.next_credit() {
+            None if is_gap && !is_stopped => self.advance(until, Source::Gap, self.last.clone()),
             None if self.last_paid.is_empty() => self.advance(until, Source::Unpaid, self.last.clone()),
             None => self.advance(until, Source::Unpaid, Plans::of(self.last_paid.clone())),
             Some(plans) if is_stopped => self.advance(until, Source::Waiting, plans),
@@ -253,7 +264,8 @@ fn events<P>(account: &Account<P>) -> Vec<(u64, Event<'_, P>)> {
     let write_offs = account.write_offs.iter().map(|time| (*time, Event::WriteOff));
     let grants = account.grants.iter().map(|grant| (start(grant), Event::Grant(grant)));
     let changes = account.changes.iter().map(|change| (change.starts, Event::Change(change)));
-    let mut events = Vec::from_iter(write_offs.chain(grants).chain(changes).filter(|(time, _)| *time < NEVER));
+    let mut events =
+        Vec::from_iter(write_offs.chain(grants).chain(changes).filter(|(time, _)| *time < NEVER));
     events.sort_by_key(|(time, _)| *time);
     events
 }
@@ -274,8 +286,12 @@ impl Times {
         Times(ranges)
     }
 
+    /// The first range that ends after this time.
+    fn next(&self, time: u64) -> Option<&Range<u64>> {
+        self.0.get(self.0.partition_point(|range| range.end <= time))
+    }
+
     fn contains(&self, time: u64) -> bool {
-        let next = self.0.get(self.0.partition_point(|range| range.end <= time));
-        next.is_some_and(|range| range.contains(&time))
+        self.next(time).is_some_and(|range| range.contains(&time))
     }
 }

@@ -179,6 +179,7 @@ impl Step<'_> {
             Event::UnitsLabelled(event) => self.units_labelled(&event),
             Event::CodesIssued(event) => self.codes_issued(event, CodeKind::Activation),
             Event::TopUpCodesIssued(event) => self.top_up_codes_issued(event),
+            Event::OwnPlanTopUpsIssued(event) => self.codes_issued(event.codes, CodeKind::OwnPlanTopUp),
             Event::CodeRestored(event) => self.code_restored(&event),
             Event::PlanChanged(event) => self.plan_changed(event),
             Event::LicenseToppedUp(event) => self.license_topped_up(&event),

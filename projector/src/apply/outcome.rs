@@ -217,6 +217,12 @@ pub enum Decline {
     OutsideQuota,
     #[error("the customer has paid for time on this license with another seller's card")]
     PaidElsewhere,
+    #[error("the license has no payment with this reference")]
+    UnknownPayment,
+    #[error("the payment adds no time and no plan")]
+    AddsNothing,
+    #[error("a reseller can sell only the plans of the catalog, and only time that has an end")]
+    OutsideCatalog,
 }
 
 /// A granted session, with everything that the answer needs.

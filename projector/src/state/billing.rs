@@ -2,7 +2,8 @@
 
 use super::State;
 use super::cached_digest::EncodeError;
-use super::ledger::Ledger;
+use super::ledger::legacy::LedgerLevel;
+use super::ledger::{Entry, Ledger};
 use super::level::Since;
 use super::names::Names;
 use super::pages::Pages;
@@ -93,7 +94,11 @@ impl State {
     }
 
     pub(crate) fn stored_ledger(&self, license: u32) -> Option<Ledger> {
-        Ledger::unpack(&self.account(license)?.ledger)
+        Ledger::unpack(&self.account(license)?.ledger, LedgerLevel::of_state(self))
+    }
+
+    pub(crate) fn new_ledger(&self, entries: impl IntoIterator<Item = Entry>) -> Ledger {
+        Ledger { entries: entries.into_iter().collect(), level: LedgerLevel::of_state(self) }
     }
 
     pub(crate) fn grace_seconds(&self, plan: &str) -> u32 {

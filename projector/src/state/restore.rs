@@ -44,6 +44,8 @@ pub(crate) enum LostSubject {
     Device(DeviceId),
     /// Also a code that has created no license.
     License(LicenseId),
+    /// A code that can be redeemed as soon as it is registered again.
+    Code(LicenseId),
 }
 
 impl State {

@@ -83,6 +83,19 @@ pub(crate) struct PlanContext {
     /// The latest end that was requested for an add-on while it already lasted longer.
     #[serde(with = "Since::<15>")]
     pub shorter_add_on_ends: BTreeMap<String, Timestamp>,
+    /// It has a meaning only in a change that is a choice, or that schedules one.
+    #[serde(with = "Since::<16>")]
+    pub request: Option<PlanRequest>,
+}
+
+/// The request behind an explicit choice of a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PlanRequest {
+    pub made: Timestamp,
+    /// The requested date. A pause may postpone the change.
+    pub starts: Timestamp,
+    /// The choice before it.
+    pub previous: Option<u32>,
 }
 
 impl ChangeDetail {

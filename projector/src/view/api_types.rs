@@ -384,7 +384,7 @@ pub struct CodeBatchView {
     pub issued: u32,
     pub used: u32,
     pub void: u32,
-    /// `top_up`, `same_plan_top_up`, or `remainder` for the paid time of a license that was ended early. Left out for
+    /// `top_up`, `own_plan_top_up`, `same_plan_top_up`, or `remainder` for the paid time of a license that was ended early. Left out for
     /// activation codes. Later versions may add more.
     #[serde(default, skip_serializing_if = "CodeKind::is_activation")]
     #[cfg_attr(feature = "schema", schema(value_type = String))]

@@ -34,7 +34,6 @@ pub struct Impact {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<Box<LicenseTerm>>,
     /// For a change of one license under `/v2`: a shop may keep charging, unless it is told of this pause or cancellation.
-    /// Nodes up to 0.4.0 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shop_keeps_billing: Option<bool>,
 }

@@ -1,5 +1,6 @@
 //! What read models say while an earlier feature level is in force.
 
+pub(super) use crate::apply::licensing::legacy::infers_plans;
 pub(super) use crate::apply::licensing::v1::legacy::has_single_end_date;
 use crate::apply::working_state::WorkingState;
 use crate::features;

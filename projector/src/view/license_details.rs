@@ -1,6 +1,7 @@
 //! A license with its payments and holds, as API version 2 shows it.
 
 use super::api_types::Cancellation;
+use super::license_timeline::SegmentView;
 use crate::apply::changes::{LicenseMoveView, PlanChange};
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::projector::Projector;
@@ -11,7 +12,7 @@ use events::time::Timestamp;
 use events::vocabulary::Event;
 use events::vocabulary::billing::{End, HoldName, LedgerChange};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What follows from a license's payments, holds and cancellation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +84,9 @@ pub struct LicenseDetails {
     pub cancellation: Option<Cancellation>,
     /// The license, or its unused code, that has the paid time of a `converted` license.
     pub successor: Option<LicenseId>,
+    /// What it has from now on, up to the end of its service, in order and without gaps.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub timeline: Vec<SegmentView>,
     /// In the order in which they were recorded. Entries are merged 400 days after they have ended.
     pub payments: Vec<PaymentView>,
     pub holds: Vec<HoldView>,
@@ -108,7 +112,7 @@ pub struct PaymentView {
     pub refunded: bool,
     /// A later `end_set` has replaced its time.
     pub superseded: bool,
-    /// The plan that the period names.
+    /// The plan that the payment names. A code has the plan of its batch instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
     /// The period was granted without a payment.
@@ -196,7 +200,10 @@ impl Projector {
         let temporary_add_ons = context.add_on_ends;
         let mut add_ons = state.add_ons_of(license);
         add_ons.retain(|name| !temporary_add_ons.contains_key(name));
+        let term = self.term(at, &ledger);
+        let references = References::of(&ledger);
         Some(LicenseDetails {
+            timeline: self.segments(license, &ledger, term.grace_until),
             license: state.id_of_license(at)?,
             version: state.last_license_change(at).unwrap_or_default().max(license.created),
             reference: state.references.get(license.code).map(str::to_owned),
@@ -216,11 +223,11 @@ impl Projector {
             reseller: state.batch_of(license)?.reseller.clone(),
             batch: state.batch_of(license)?.batch,
             created_at: license.created_at,
-            term: self.term(at, &ledger),
+            term,
             cancellation: self.cancellation(at),
             successor: state.converted_to(at),
             payments: payments
-                .filter_map(|(position, entry)| payment_view(&ledger, position, entry))
+                .filter_map(|(position, entry)| payment_view(&references, position, entry))
                 .collect(),
             holds: self.hold_views(at, &ledger),
             changes: state.changes_of(at).map(Into::into).collect(),
@@ -394,7 +401,29 @@ impl Projector {
     }
 }
 
-fn payment_view(ledger: &Ledger, position: usize, entry: &Entry) -> Option<PaymentView> {
+/// What the view of each payment looks up in its ledger.
+struct References<'a> {
+    payments: BTreeSet<&'a str>,
+    refunds: BTreeMap<&'a str, LogIndex>,
+    first_effective: usize,
+}
+
+impl<'a> References<'a> {
+    fn of(ledger: &'a Ledger) -> Self {
+        References {
+            payments: ledger.facts().filter_map(Fact::payment_reference).collect(),
+            refunds: ledger
+                .entries
+                .iter()
+                .rev()
+                .filter_map(|it| Some((it.fact.refund_reference()?, it.index)))
+                .collect(),
+            first_effective: ledger.first_effective(),
+        }
+    }
+}
+
+fn payment_view(references: &References<'_>, position: usize, entry: &Entry) -> Option<PaymentView> {
     let (kind, starts, until, credit_seconds) = match &entry.fact {
         Fact::Period { starts, until, .. } => ("period", Some(*starts), until.time(), None),
         Fact::Credit { millis, .. } | Fact::Balance { credit_millis: millis @ 1.., .. } => {
@@ -402,12 +431,13 @@ fn payment_view(ledger: &Ledger, position: usize, entry: &Entry) -> Option<Payme
         }
         Fact::EndSet { until } => ("end_set", None, until.time(), None),
         Fact::Repaid { ends } => ("end_set", None, Some(*ends), None),
-        Fact::Refund { reference } if ledger.payment(reference).is_none() => ("refund", None, None, None),
+        Fact::Refund { reference } if !references.payments.contains(reference.as_str()) => {
+            ("refund", None, None, None)
+        }
         _ => return None,
     };
     let reference = entry.fact.payment_reference().or(entry.fact.refund_reference());
-    let refund =
-        reference.and_then(|_| ledger.entries.iter().find(|it| it.fact.refund_reference() == reference));
+    let refund = reference.and_then(|reference| references.refunds.get(reference).copied());
     let terms =
         if let Fact::Period { terms, .. } = &entry.fact { terms.clone() } else { PeriodTerms::default() };
     Some(PaymentView {
@@ -419,10 +449,10 @@ fn payment_view(ledger: &Ledger, position: usize, entry: &Entry) -> Option<Payme
         until,
         credit_seconds,
         refunded: refund.is_some(),
-        refund_index: refund.map(|it| it.index),
+        refund_index: refund,
         trial: terms.is_trial(),
-        plan: terms.plan,
+        plan: entry.plan().map(str::to_owned),
         goodwill: terms.is_goodwill,
-        superseded: position < ledger.first_effective(),
+        superseded: position < references.first_effective,
     })
 }

@@ -1,12 +1,14 @@
 //! Warnings about license changes whose result the caller may not expect.
 
+use crate::apply::licensing::timeline::BasePlan;
 use crate::apply::licensing::v1::request::Request;
 use crate::apply::projector::Projector;
 use crate::state::billing::{catalog_key, same_entitlements};
-use crate::state::ledger::{Fact, Hold, Ledger, LedgerStatus, RENEWAL_PREFIX};
+use crate::state::ledger::{Fact, Hold, Ledger, RENEWAL_PREFIX};
 use crate::state::license::{CodeBatch, CodeStatus, LicenseChange, license_id};
 use crate::state::subscription::{ChangeDetail, Subscription, ends_before};
 use crate::view::legacy;
+use crate::vocabulary::CodeKind;
 use events::ids::{CodeDigest, LicenseId};
 use events::span::in_words;
 use events::time::Timestamp;
@@ -106,20 +108,20 @@ impl Projector {
         let state = &self.state;
         let license = state.licenses.get(at)?;
         let until = ledger.status(starts).ends?.time().filter(|until| *until > starts)?;
-        let choice = state.plan_context(license.subscription.plan).choice;
-        let (paid, mut lost) = state.deciding_plan(license, choice, ledger, starts)?;
-        let kept = state.catalog_plan(name).filter(|_| catalog_key(paid) != catalog_key(name))?;
+        let BasePlan { name: paid, entitlements: mut lost } = state.deciding_plan(license, ledger, starts)?;
+        let kept = state.catalog_plan(name).filter(|_| catalog_key(&paid) != catalog_key(name))?;
         lost.retain(|it| !kept.entitlements.contains(it) && !state.add_ons_of(license).contains(it));
         (!lost.is_empty()).then(|| {
             format!("the license is paid until {until}, and from {starts} it loses: {}", lost.join(", "))
         })
     }
 
-    /// A code adds only time, whichever plan it was sold for.
+    /// A top-up code for any plan adds only time.
     fn code_plan_warning(&self, event: &LedgerChanged) -> Option<String> {
         let LedgerChange::RedeemCode { code } = &event.change else { return None };
         let (state, at) = (&self.state, self.state.license_by_id(&event.license)?);
         let batch = state.code_batches.get(state.code(code)?.batch)?;
+        (batch.kind == CodeKind::TopUp || legacy::infers_plans(state)).then_some(())?;
         let kept = state.plan_after_trial(at).unwrap_or(&state.plan_of(state.licenses.get(at)?)?.name);
         let sold = &batch.plan.name;
         (catalog_key(sold) != catalog_key(kept) && !state.follows_trial(at, batch))
@@ -142,12 +144,9 @@ impl Projector {
         let Subscription { plan, next_plan, .. } = license.subscription;
         let context = state.plan_context(plan);
         let scheduled = state.plan_in(next_plan).map(|(_, starts)| starts);
-        let plan_at = |ledger: &Ledger, time: Timestamp| {
-            let is_scheduled = scheduled.is_some_and(|starts| starts <= time);
-            state.deciding_plan(license, if is_scheduled { next_plan } else { context.choice }, ledger, time)
-        };
+        let plan_at = |ledger: &Ledger, time: Timestamp| state.deciding_plan(license, ledger, time);
         let lacking = |mut wanted: Vec<String>, time: Timestamp| {
-            let (name, kept) = plan_at(&after, time)?;
+            let BasePlan { name, entitlements: kept } = plan_at(&after, time)?;
             let is_add_on = |it: &String| {
                 state.add_ons_in(plan).contains(it)
                     && context.add_on_ends.get(it).is_none_or(|end| *end > time)
@@ -168,24 +167,20 @@ impl Projector {
         // A pause or an add-on can delay the loss, so the end of the period is checked too.
         let last = period.until.time().map(|end| Timestamp::from_millis(end.as_millis().saturating_sub(1)));
         let mut times = last.into_iter().chain([starts]).filter(|_| starts > state.stamp);
-        let smaller = times.find_map(|time| lacking(plan_at(&before, time)?.1, time))?;
+        let smaller = times.find_map(|time| lacking(plan_at(&before, time)?.entitlements, time))?;
         Some(format!("the period from {starts} is for {smaller}"))
     }
 
-    /// A pause moves paid time, but no dates.
-    fn pause_warning(&self, at: u32, status: &LedgerStatus) -> Option<String> {
-        let cap = status.cancelled_at.filter(|cap| Some(End::At(*cap)) < status.paid_until);
-        let next = self.state.plan_in(self.state.licenses.get(at)?.subscription.next_plan);
+    /// Names the dates that a change of the pauses moves.
+    fn moved_dates(&self, at: u32, after: &Ledger) -> Option<String> {
+        let state = &self.state;
+        let next = state.plan_in(state.licenses.get(at)?.subscription.next_plan);
+        let downgrade = next.zip(state.postponed_downgrade(at, after));
+        let follows_paid_time = after.cancels_at_period_end() && !state.ledger(at).cancels_at_period_end();
         joined([
-            cap.map(|cap| {
-                format!("the cancellation stays at {cap}; cancel at the period end instead, so that the customer can use the paused time")
-            }),
-            next.map(|(plan, starts)| {
-                format!(
-                    "the change to the plan {} stays at {starts}; schedule it again to move it",
-                    plan.name
-                )
-            }),
+            downgrade
+                .map(|((plan, _), starts)| format!("the change to the plan {} moves to {starts}", plan.name)),
+            follows_paid_time.then(|| "the cancellation moves to the end of the paid time".to_owned()),
         ])
     }
 
@@ -284,19 +279,28 @@ impl Projector {
                 "the end date was set explicitly after this payment, so the refund does not change it"
                     .to_owned(),
             ),
-LedgerChange::Refund { reference } if is_renewed(&ledger, reference, self.state.stamp) => Some("a later renewal covers the same time, so the license plays on; refund that too, or set a cancellation date".to_owned()),
+            LedgerChange::Refund { reference } if is_renewed(&ledger, reference, self.state.stamp) => Some(
+                "a later renewal covers the same time, so the license plays on; refund that too, or set a \
+                 cancellation date"
+                    .to_owned(),
+            ),
             LedgerChange::Refund { .. } | LedgerChange::Undo { .. } => gap(),
             LedgerChange::LiftHold { name, .. } => {
                 let lifted = self.ended_holds(at, &ledger);
                 joined([
                     named_holds("this lifts", &lifted).filter(|_| name.is_none() || lifted.len() > 1),
+                    self.moved_dates(at, &ledger),
                     remaining_hold(),
                 ])
             }
-            LedgerChange::LiftOneHold { .. } => remaining_hold(),
+            LedgerChange::LiftOneHold { .. } => joined([self.moved_dates(at, &ledger), remaining_hold()]),
             LedgerChange::PlaceHold { name, .. } => joined([
                 named_holds("this replaces", &self.ended_holds(at, &ledger)),
-                self.pause_warning(at, &status).filter(|_| *name == HoldName::Pause),
+                self.moved_dates(at, &ledger),
+                status
+                    .cancelled_at
+                    .filter(|cap| *name == HoldName::Pause && Some(End::At(*cap)) < status.paid_until)
+                    .map(|cap| format!("the cancellation stays at {cap}, before the end of the paid time")),
             ]),
             LedgerChange::Cancel { .. }
             | LedgerChange::CancelAtPeriodEnd

@@ -28,6 +28,7 @@ pub(crate) mod hits;
 mod impact;
 mod legacy;
 mod license_details;
+mod license_timeline;
 mod license_warnings;
 mod licenses;
 mod month_report;
@@ -78,6 +79,7 @@ pub use explanation::{
 pub use flag_group::{FlagGroup, FlagGroups};
 pub use impact::{Impact, ImpactEffect, is_harmful_undo};
 pub use license_details::{HoldView, LicenseDetails, LicenseTerm, PaymentView, PlanView};
+pub use license_timeline::SegmentView;
 pub use month_report::{Delays, FindingCounts, MonthReport, ReportRow};
 pub use resellers::QuotaView;
 pub use restore::RestoreProgress;

@@ -51,7 +51,7 @@ pub enum CodeKind {
     /// The codes are not redeemed, and stay unused.
     #[default]
     Activation,
-    /// The codes extend the license.
+    /// The codes extend the license, and their time continues its plan.
     TopUp,
     /// The codes extend the license if it has the same plan.
     SamePlanTopUp,
@@ -59,6 +59,8 @@ pub enum CodeKind {
     Remainder,
     /// The batch has no cards. It represents licenses that were created without a code.
     Direct,
+    /// The codes extend the license, and their time has their own plan.
+    OwnPlanTopUp,
     /// A kind added in a later version.
     #[serde(other)]
     Other,
@@ -78,7 +80,7 @@ impl CodeKind {
 
     #[must_use]
     pub const fn is_top_up(self) -> bool {
-        matches!(self, CodeKind::TopUp | CodeKind::SamePlanTopUp)
+        matches!(self, CodeKind::TopUp | CodeKind::SamePlanTopUp | CodeKind::OwnPlanTopUp)
     }
 }
 

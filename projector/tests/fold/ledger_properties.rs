@@ -68,7 +68,8 @@ impl Step {
             9 => return drop(world.tell(signed!(LicenseResumed { license: LICENSE }))),
             _ => return world.wait(self.days * DAY / 4),
         };
-        let (name, authority) = ACTORS[self.actor];
+        // Staff are refused a payment that adds nothing, so its effect would depend on the other payments.
+        let (name, authority) = ACTORS[if self.kind < 4 { 0 } else { self.actor }];
         world.tell(LedgerChanged { actor: Actor { name: name.into(), authority }, ..by_shop(change) });
     }
 }

@@ -17,7 +17,11 @@ fn day(world: &World, offset: i64) -> Timestamp {
 
 /// A subscriber who was imported with `basic` for 30 days.
 fn imported() -> (World, Terminal) {
-    let (mut world, terminal) = subscriber();
+    imported_at(projector::SNAPSHOT_VERSION)
+}
+
+fn imported_at(level: u16) -> (World, Terminal) {
+    let (mut world, terminal) = crate::ledger::subscriber_at(level);
     for (name, entitlements) in
         [("mini", vec![]), ("movies", vec!["films".into()]), ("sports", vec!["tv".into(), "football".into()])]
     {
@@ -45,7 +49,20 @@ fn invoice(plan: &str, starts: Timestamp, until: Timestamp) -> LedgerChanged {
 }
 
 #[test]
-fn an_invoice_from_before_the_import_changes_the_plan_only_as_a_running_upgrade() {
+fn an_import_and_the_invoice_that_was_running_both_apply() {
+    for (plan, until, expected) in
+        [("sports", -30, &["tv"][..]), ("mini", 9, &["tv"]), ("movies", 9, &["tv", "films"])]
+    {
+        let (mut world, _) = imported();
+        world.accept(invoice(plan, day(&world, -60), day(&world, until)));
+        assert_eq!(details(&world).entitlements, expected, "{plan}");
+        world.wait(10 * DAY);
+        assert_eq!(details(&world).entitlements, ["tv"], "{plan}");
+    }
+}
+
+#[test]
+fn at_level_15_an_invoice_from_before_the_import_changes_the_plan_only_as_a_running_upgrade() {
     for (plan, starts, until, expected) in [
         ("sports", -60, -30, "basic"),
         ("mini", -9, 30, "basic"),
@@ -53,7 +70,7 @@ fn an_invoice_from_before_the_import_changes_the_plan_only_as_a_running_upgrade(
         ("mini", 0, 30, "mini"),
         ("movies", -1, 30, "movies"),
     ] {
-        let (mut world, _) = imported();
+        let (mut world, _) = imported_at(15);
         world.wait(HOUR);
         let event = invoice(plan, day(&world, starts), day(&world, until));
         assert_eq!(Event::from(event.clone()).level(), 14);
@@ -172,9 +189,9 @@ fn a_new_subscription_that_adds_no_time_still_upgrades_and_continues_the_license
 }
 
 #[test]
-fn a_smaller_plan_waits_until_paused_time_is_used() {
+fn at_level_15_a_smaller_plan_waits_until_paused_time_is_used() {
     for (plan, resumes, changes) in [("mini", 25, 35), ("mini", 40, 50), ("sports", 25, 30)] {
-        let (mut world, _) = imported();
+        let (mut world, _) = imported_at(15);
         world.accept(invoice(plan, day(&world, 30), day(&world, 60)));
         let (starts, until) = (Some(day(&world, 20)), End::At(day(&world, resumes)));
         world.accept(by_shop(LedgerChange::PlaceHold {

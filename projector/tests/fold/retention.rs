@@ -204,19 +204,39 @@ fn an_erasure_whose_audit_record_was_dropped_before_the_upgrade_still_conceals_t
     };
     world.commit(&[label(1, "PRIVATE".into())]);
     let labeled_at = world.applied();
-    world.commit(&[shop(), erasure(&world, "PRIVATE").into()]);
+    world.commit(&[erasure(&world, "PRIVATE").into(), shop()]);
     world.import(2);
     // The audit log keeps at most this many records of one name. `commit` would check the whole state each time.
     for number in 0..100_000 {
-        let batch = world.batch(&[shop(), label(2, format!("box-{}", number % 2))], &[]);
+        let batch = world.batch(&[label(2, format!("box-{}", number % 2)), shop()], &[]);
         let payload = events::batch::stamped(world.now(), &batch.encode().unwrap());
         _ = world.fold.apply(world.applied() + 1, &payload).unwrap();
+        world.log.push((world.applied(), payload));
     }
     world.accept(LevelRaised { level: 16 });
 
     let mut events = [label(1, "PRIVATE".into())];
     world.fold.conceal_events(labeled_at, &mut events);
     assert!(!format!("{events:?}").contains("PRIVATE"));
+}
+
+#[test]
+fn an_erasure_covers_the_name_on_a_license_that_has_gone_to_another_customer() {
+    let (mut world, terminal) = subscriber();
+    let set = |license, customer: &str| CustomerSet { license, customer: customer.into(), by: "kim".into() };
+    world.accept(CustomerKeySet { key: crate::rule_facts::KEY });
+    world.accept(set(LICENSE, "PRIVATE"));
+    let sold_at = world.applied();
+    world.accept(set(LICENSE, "other"));
+    let second = terminal::alive(&mut world, 2);
+    let license = world.fold.device(second.slot).unwrap().license().unwrap();
+    world.accept(set(license, "PRIVATE"));
+    world.accept(erasure(&world, "PRIVATE"));
+
+    let mut events = [set(LICENSE, "PRIVATE").into(), set(LICENSE, "other").into()];
+    world.fold.conceal_events(sold_at, &mut events);
+    assert_eq!(events, [set(LICENSE, "(erased)").into(), set(LICENSE, "other").into()]);
+    assert!(details(&world).device == Some(terminal.id));
 }
 
 #[test]

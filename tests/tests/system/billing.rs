@@ -110,7 +110,7 @@ async fn a_spreadsheet_is_imported_once_and_its_terminal_plays_without_a_code() 
     assert!(term["ends_time"].as_str().unwrap().starts_with("2040-06-25T23:59:59"), "{term}");
     business
         .terminal_says(
-            json!({ "play": true, "ask_code": false, "plan": "sports", "license_ends": term["ends"] }),
+            json!({ "play": true, "ask_code": false, "plan": "sports", "license_ends": term["grace_until"] }),
         )
         .await;
 

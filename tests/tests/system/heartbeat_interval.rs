@@ -51,7 +51,8 @@ async fn a_long_interval_is_reported_and_a_lease_that_cannot_be_renewed_is_refus
     assert!(!run("plan list").stdout.contains("brief"));
 
     let issue = async |lease: u32| {
-        let plan = json!({ "name": "card", "entitlements": [], "term_seconds": 0, "lease_seconds": lease });
+        let plan =
+            json!({ "name": "card", "entitlements": ["tv"], "term_seconds": 0, "lease_seconds": lease });
         let request = json!({ "count": 1, "reseller": "kiosk", "plan": plan });
         staged
             .stage

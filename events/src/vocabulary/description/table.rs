@@ -4,7 +4,7 @@ use super::GuardClass::{Auxiliary, Grants, Removes, Unguarded};
 use super::Subject::{Case, Code, Device, Flag, License, OtpRecord, Recipient, Source};
 use super::{Audit, Description, Guarded, describe};
 use crate::case_number::CaseNumber;
-use crate::vocabulary::Event;
+use crate::vocabulary::{CodesIssued, Event, OwnPlanTopUpsIssued, TopUpCodesIssued};
 
 impl Event {
     /// What this event concerns, who caused it, and how it is guarded and audited.
@@ -80,16 +80,11 @@ impl Event {
             }
 
             // Codes. An unused or void code belongs to no license or device.
-            Event::CodesIssued(event) => describe("issue codes", [], Unguarded).about(format!(
-                "{} in {}",
-                event.codes.len(),
-                event.batch
-            )),
-            Event::TopUpCodesIssued(event) => describe("issue top-up codes", [], Unguarded).about(format!(
-                "{} in {}",
-                event.codes.codes.len(),
-                event.codes.batch
-            )),
+            Event::CodesIssued(event) => describe("issue codes", [], Unguarded).about(batch_size(event)),
+            Event::TopUpCodesIssued(TopUpCodesIssued { codes, .. })
+            | Event::OwnPlanTopUpsIssued(OwnPlanTopUpsIssued { codes }) => {
+                describe("issue top-up codes", [], Unguarded).about(batch_size(codes))
+            }
             Event::CodeVoided(event) => {
                 describe("void a code", [], Removes(Guarded::CodeVoided(event))).reason(&event.reason)
             }
@@ -496,4 +491,8 @@ impl Event {
 /// An event that only accompanies another one.
 fn unaudited(what: &'static str) -> Description<'static> {
     describe(what, [], Auxiliary).audit(Audit::Omitted)
+}
+
+fn batch_size(event: &CodesIssued) -> String {
+    format!("{} in {}", event.codes.len(), event.batch)
 }

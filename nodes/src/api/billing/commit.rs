@@ -57,7 +57,10 @@ impl Target {
     pub(super) async fn commit(self, key: Option<WriteKeyed>, event: Event) -> ApiResult<LicenseChanged> {
         let Target { state, license, since } = self;
         let warning = state.read(|projector| projector.license_warning(&event));
-        let shop_keeps_billing = matches!(&event, Event::LedgerChanged(change) if state.read(|projector| projector.shop_warning(change).is_some()));
+        let shop_keeps_billing = state.read(|projector| match &event {
+            Event::LedgerChanged(change) => projector.shop_warning(change).is_some(),
+            _ => false,
+        });
         let mut result = None;
         if state.write_request().is_some_and(|request| request.is_dry_run) {
             done(0, &state.read(|projector| projector.expected_outcome(&event)))

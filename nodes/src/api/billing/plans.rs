@@ -16,10 +16,12 @@ use events::vocabulary::{GracePeriodSet, PlanDefined, PlanSelected};
 use nodes_api::Done;
 use nodes_api::billing::{DefinePlan, LicenseChanged, PlanCatalog, SelectPlan, SetAddOns};
 use nodes_api::roles::Right;
-use projector::Projector;
+use projector::{Projector, features};
 use std::collections::BTreeSet;
 
 const DEFAULT_LEASE_SECONDS: u32 = 72 * 3_600;
+/// Shops charge for a period after it has started.
+const DEFAULT_GRACE_SECONDS: u32 = 3 * 86_400;
 
 pub(in crate::api) async fn list_plans(state: ApiState) -> ApiResult<PlanCatalog> {
     Ok(Json(PlanCatalog { plans: state.read(|projector| projector.catalog().collect()) }))
@@ -34,6 +36,8 @@ pub(in crate::api) async fn define_plan(
     require_current(&state).await?;
     let known = state
         .read(|projector| projector.catalog().find(|plan| plan.name.eq_ignore_ascii_case(body.name.trim())));
+    let gets_default = known.is_none() && state.read(|projector| projector.has_level(features::TIMELINE));
+    let grace_seconds = body.grace_seconds.or(gets_default.then_some(DEFAULT_GRACE_SECONDS));
     let lease_seconds =
         body.lease_seconds.or(known.map(|plan| plan.lease_seconds)).unwrap_or(DEFAULT_LEASE_SECONDS);
     let entitlements = distinct("entitlements", body.entitlements)?;
@@ -45,7 +49,7 @@ pub(in crate::api) async fn define_plan(
             "`grace_seconds` is {seconds}, expected at most {GRACE_SECONDS_MAX} (30 days)"
         )));
     }
-    let grace = body.grace_seconds.map(|grace_seconds| {
+    let grace = grace_seconds.map(|grace_seconds| {
         GracePeriodSet { name: name.clone(), grace_seconds, by: by.clone(), reason: reason.clone() }.into()
     });
     let event = PlanDefined { name, entitlements, lease_seconds, by, reason }.into();

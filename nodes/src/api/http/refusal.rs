@@ -170,7 +170,9 @@ impl Refused {
                 "if the terminal was recovered, an operator can remove the mark: `muster device mark-found …`"
             }
             Decline::LicenseSuspended => "lift its hold first: `muster license lift …`",
-            Decline::LicenseCancelled => "undo the cancellation first: `muster license undo …`",
+            Decline::LicenseCancelled => {
+                "withdraw the cancellation first: `muster license cancellation … --withdraw`"
+            }
             Decline::LicenseEndless => "keep the code for another terminal; it is still unused",
             Decline::NoPaidTime => {
                 "nothing was changed; the license has ended, and its time was used or refunded"
@@ -198,6 +200,15 @@ impl Refused {
             Decline::TooManyEntitlements => "use fewer or shorter entitlements",
             Decline::PaymentConflict => {
                 "give each payment its own reference; to correct one, undo it and record it again"
+            }
+            Decline::UnknownPayment => {
+                "copy the reference from `muster license statement …`; it is case-sensitive"
+            }
+            Decline::AddsNothing => {
+                "check its dates against `muster license statement …`; to add time after the paid time, record credit"
+            }
+            Decline::OutsideCatalog => {
+                "give it an end, and at most the entitlements and the lease of its plan in `muster plan list`"
             }
             Decline::CustomerConflict => "give each subscription its own reference",
             Decline::QuotaExceeded => {

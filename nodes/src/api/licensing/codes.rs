@@ -14,9 +14,11 @@ use events::ids::{CodeBatchId, CodeDigest, LicenseId};
 use events::license::code::ActivationCode;
 use events::license::token;
 use events::limits::CODES_PER_EVENT_MAX;
+use events::vocabulary::billing::HoldAuthority;
 use events::vocabulary::license::Plan;
 use events::vocabulary::{
-    CodeRestored, CodeVoided, CodesIssued, Event, ReferenceSet, TopUpCodesIssued, WriteKeyed,
+    CodeRestored, CodeVoided, CodesIssued, Event, OwnPlanTopUpsIssued, ReferenceSet, TopUpCodesIssued,
+    WriteKeyed,
 };
 use nodes_api::{
     CodeFate, CodeFound, CodesDone, Done, FindCode, IssueCodes, PlainCode, ROWS_MAX, RefusalCode, RowsDone,
@@ -80,12 +82,21 @@ pub(in crate::api) async fn issue(
     let warning = state
         .read(|projector| projector.unknown_catalog_plan(&plan.name))
         .filter(|_| issue.top_up != Some(TopUp::AnyPlan));
+    let is_known = !plan.entitlements.is_empty()
+        || state.read(|it| it.code_batch(&batch).is_some() || it.plan_named(&plan.name).is_some());
+    // A shop has taken the customer's money by now.
+    let is_staff = caller.actor(&state).authority != HoldAuthority::None;
+    if let Some(missing) = warning.as_ref().filter(|_| is_staff && !is_known) {
+        let what_to_do = "check the name with `muster plan list`, or define the plan with `muster plan set`";
+        return Err(Refused::conflict("unknown_plan", missing.clone(), what_to_do));
+    }
     let mut all = CodesDone { index: 0, duplicate: true, batch, codes: Vec::new(), warning };
     let mut has_duplicate = false;
     let issued = |codes: &[CodeDigest]| -> Event {
         let event =
             CodesIssued { batch, plan: plan.clone(), reseller: reseller.clone(), codes: codes.to_vec() };
         match issue.top_up {
+            Some(TopUp::OwnPlan) => OwnPlanTopUpsIssued { codes: event }.into(),
             Some(top_up) => TopUpCodesIssued { codes: event, same_plan: top_up == TopUp::SamePlan }.into(),
             None => event.into(),
         }

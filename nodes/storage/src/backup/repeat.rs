@@ -1,15 +1,16 @@
 //! Decides which events a restored cluster logs to repeat the selected changes. It reads no disk.
 
 use super::undone::{REPEATED_FOR, UndoneChange, UndoneDetail, UndoneKind};
+use events::ids::{CodeDigest, LicenseId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::retention::{ReferenceKey, RetentionChange};
 use events::vocabulary::shared::OperationKind;
 use events::vocabulary::{
-    ApiTokenRevoked, ChangesRepeated, CustomerErased, DeviceMarkedStolen, DeviceRetired, Event,
-    HardwareKeyReplaced, HardwareKeyUnbound, LoginRestored, LoginRevoked, LostImportsAllowed,
-    OperationOrdered, OwnerConfirmed, RetentionChanged, StationRevoked, StolenMarkLifted, UpdateAborted,
-    WriteAttributed,
+    ApiTokenRevoked, AuthorizerKeysRotated, ChangesRepeated, CodeRestored, CodeVoided, CustomerErased,
+    DeviceMarkedStolen, DeviceRetired, Event, HardwareKeyReplaced, HardwareKeyUnbound, LoginRestored,
+    LoginRevoked, LostImportsAllowed, OperationOrdered, OwnerConfirmed, RetentionChanged, StationRevoked,
+    StolenMarkLifted, UpdateAborted, WriteAttributed,
 };
 use projector::Projector;
 
@@ -40,6 +41,7 @@ fn event_of(change: &UndoneChange, key: ReferenceKey) -> Option<Event> {
     let UndoneChange { kind, id, name, author, reason, detail, .. } = change.clone();
     let by = format!("{REPEATED_FOR}{author}");
     let device = id.parse().ok();
+    let code = id.parse().ok().map(|id: LicenseId| CodeDigest::from_bytes(*id.as_bytes()));
     let order = |kind, name, reason| {
         let cause = Cause::Operator { name, reason };
         Some(OperationOrdered { kind, device: device?, cause, expires: Timestamp::ZERO })
@@ -75,6 +77,11 @@ fn event_of(change: &UndoneChange, key: ReferenceKey) -> Option<Event> {
             }
             _ => HardwareKeyUnbound { device: device?, by, reason }.into(),
         },
+        UndoneKind::SigningKeyRevocation => {
+            AuthorizerKeysRotated { revoke_previous: true, by, reason }.into()
+        }
+        UndoneKind::CodeVoid => CodeVoided { code: code?, reason }.into(),
+        UndoneKind::CodeRestoration => CodeRestored { code: code?, by, reason }.into(),
         UndoneKind::Erasure => {
             let licenses = Vec::from_iter(id.parse().ok());
             CustomerErased { licenses, devices: Vec::from_iter(device), key, by }.into()

@@ -28,12 +28,15 @@ pub enum UndoneKind {
     RolloutAbort,
     OwnerConfirmation,
     HardwareKeyChange,
+    SigningKeyRevocation,
+    CodeVoid,
+    CodeRestoration,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct UndoneChange {
     pub kind: UndoneKind,
-    /// The ID of the token, device, license, station or rollout, or the name of the login or hold.
+    /// The ID of the token, device, license, code, station or rollout, or the name of the login or hold.
     pub id: String,
     /// The name of the token or login.
     pub name: Option<String>,

@@ -2,7 +2,7 @@
 
 use super::undone::{REPEATED_FOR, UndoneChange, UndoneDetail, UndoneKind};
 use events::batch::{access, split_stamp};
-use events::ids::{DeviceId, LogIndex, StationId};
+use events::ids::{CodeDigest, DeviceId, LicenseId, LogIndex, StationId};
 use events::time::Timestamp;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::restore::ChangeOrigin;
@@ -14,12 +14,15 @@ use projector::{ApplyError, Change, Outcome, Projector};
 use std::collections::{BTreeMap, BTreeSet};
 
 const AUTOMATION: &str = "automation";
+/// The ID of the authorizers' signing key, for `--repeat`.
+const SIGNING_KEY: &str = "signing-key";
 /// A station's revocation is split into several changes, so that each has a bounded size.
 const IMPORTS_PER_CHANGE: usize = 1_000;
 
 type Found = (UndoneKind, String, Option<UndoneDetail>);
 
 pub struct UndoneScan {
+    at_recovery_point: Projector,
     state: Projector,
     changes: Vec<UndoneChange>,
     imports: BTreeMap<StationId, BTreeSet<DeviceId>>,
@@ -32,7 +35,7 @@ impl UndoneScan {
     #[must_use]
     pub fn new(state: Projector) -> Self {
         let (changes, imports, causes) = Default::default();
-        UndoneScan { state, changes, imports, causes }
+        UndoneScan { at_recovery_point: state.clone(), state, changes, imports, causes }
     }
 
     /// The state after the entries so far.
@@ -64,12 +67,22 @@ impl UndoneScan {
         if events.iter().any(|event| matches!(event, Event::LevelRaised(_))) {
             self.conceal_reasons();
         }
+        let erased = events.iter().flat_map(|event| match event {
+            Event::CustomerErased(erasure) => &erasure.licenses[..],
+            _ => &[],
+        });
+        let mut customers =
+            BTreeSet::from_iter(erased.filter_map(|it| self.state.license_details(it)?.customer));
         let applied = self.state.apply(index, payload)?;
         if applied.outcomes.duplicate {
             return Ok(());
         }
         let mut unexplained = Vec::from_iter(applied.changes.iter().filter_map(effect));
         let effects = BTreeSet::from_iter(unexplained.iter().cloned());
+        let voided = BTreeSet::from_iter(applied.changes.iter().filter_map(|change| match change {
+            Change::Code { code, is_void: true, .. } => Some(code.to_string()),
+            _ => None,
+        }));
         let mut explained = BTreeSet::new();
         let mut case_decision = None;
         for (event, outcome) in events.iter().zip(&applied.outcomes.events) {
@@ -94,6 +107,19 @@ impl UndoneScan {
                         effects.contains(&(*kind, id.clone()))
                             || *kind == UndoneKind::DeviceReinstatement && had_owner.contains(&order.device)
                     }))
+                }
+                (Event::CustomerErased(erasure), Outcome::Accepted) => {
+                    let former =
+                        std::mem::take(&mut customers).into_iter().flat_map(|it| self.former_licenses(&it));
+                    let licenses = BTreeSet::from_iter(erasure.licenses.iter().copied().chain(former));
+                    let ids = licenses.iter().map(ToString::to_string);
+                    let ids = ids.chain(erasure.devices.iter().map(ToString::to_string));
+                    ids.map(|id| (UndoneKind::Erasure, id, None)).collect()
+                }
+                // The other codes of an order have been used.
+                (Event::SaleVoided(sale), Outcome::Accepted) => {
+                    let voids = sale.codes.iter().map(|code| (UndoneKind::CodeVoid, code_id(code), None));
+                    voids.filter(|(_, id, _)| voided.contains(id)).collect()
                 }
                 (_, Outcome::Accepted | Outcome::Ordered { .. }) => self.changes_of(event),
                 _ => continue,
@@ -139,6 +165,13 @@ impl UndoneScan {
         all
     }
 
+    /// The licenses that the restore gives back to a customer who has been erased entirely.
+    fn former_licenses(&self, customer: &str) -> Vec<LicenseId> {
+        let is_erased = self.state.licenses_of_customer(customer).next().is_none();
+        let numbers = self.at_recovery_point.licenses_of_customer(customer).filter(|_| is_erased);
+        numbers.filter_map(|at| Some(self.at_recovery_point.license_details_numbered(at)?.license)).collect()
+    }
+
     /// The changes that an accepted event has made.
     fn changes_of(&self, event: &Event) -> Vec<Found> {
         use UndoneKind::*;
@@ -173,11 +206,12 @@ impl UndoneScan {
             Event::BindingChangeUndone(event) => {
                 key_change(&event.device, self.state.key_bound_to(&event.device))
             }
-            Event::CustomerErased(event) => {
-                let ids = event.licenses.iter().map(ToString::to_string);
-                let ids = ids.chain(event.devices.iter().map(ToString::to_string));
-                return ids.map(|id| (Erasure, id, None)).collect();
+            Event::AuthorizerKeysRotated(event) if event.revoke_previous => {
+                (SigningKeyRevocation, SIGNING_KEY.to_owned(), None)
             }
+            Event::CodeVoided(event) => (CodeVoid, code_id(&event.code), None),
+            Event::CodeReplaced(event) => (CodeVoid, code_id(&event.code), None),
+            Event::CodeRestored(event) => (CodeRestoration, code_id(&event.code), None),
             _ => return Vec::new(),
         }]
     }
@@ -213,6 +247,10 @@ impl UndoneScan {
             event.description().reason.unwrap_or_default().clone_into(&mut self.changes[*position].reason);
         }
     }
+}
+
+fn code_id(code: &CodeDigest) -> String {
+    LicenseId::from_bytes(*code.as_bytes()).to_string()
 }
 
 fn ordered(order: &OperationOrdered) -> Option<Found> {

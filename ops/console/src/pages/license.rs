@@ -6,6 +6,7 @@ use super::labels::named;
 use super::license_acts::{LicenseActs, sold_plans};
 use super::license_timeline::timeline;
 use super::parts::{address, time};
+use super::plan_bar::plan_bar;
 use super::{Page, page};
 use crate::Shared;
 use axum::extract::{Path, State};
@@ -40,6 +41,7 @@ pub(crate) async fn show(State(console): Shared, Path(id): Path<String>) -> Page
                     }
                 }
             }
+            (plan_bar(&license.timeline))
             (timeline(&forms, &license, &html! { "Payments and changes" }, &action_bar(&forms, payments, usize::MAX)))
         }
     };

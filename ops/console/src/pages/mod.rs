@@ -42,6 +42,7 @@ mod new_rollout;
 mod next_step;
 pub(super) mod now;
 pub(super) mod parts;
+mod plan_bar;
 pub(super) mod plans;
 mod policies;
 pub(super) mod report;

@@ -12,8 +12,8 @@ use projector::view::PlanView;
 
 const KINDS: [(&str, &str); 3] = [
     ("activation", "Activation code"),
-    ("top-up", "Top-up for any plan"),
-    ("same-plan", "Top-up for this plan"),
+    ("top-up", "Top-up for any license"),
+    ("same-plan", "Top-up for licenses with this plan"),
 ];
 
 pub(super) fn form(fields: Fields, plans: &[PlanView], reseller: Option<&str>) -> Html {

@@ -46,7 +46,7 @@ fn form(fields: Fields) -> Html {
     let contents = html! {
         (fields.text("Name", "name", "such as family", true))
         (fields.text("Entitlements, separated by commas", "entitlements", "such as tv, kids", false))
-        (fields.text("Grace period (optional)", "grace", "0 days", false))
+        (fields.text("Grace period (optional)", "grace", "3 days", false))
         (fields.text("Plays offline for (optional)", "lease", "72 hours", false))
         (fields.reason())
     };

@@ -169,7 +169,8 @@ pub const fn code_status(code: &SoldCode) -> &'static str {
 pub const fn kind_text(kind: CodeKind) -> &'static str {
     match kind {
         CodeKind::Activation => "activation",
-        CodeKind::TopUp => "top-up",
+        CodeKind::OwnPlanTopUp => "top-up",
+        CodeKind::TopUp => "top-up, any plan",
         CodeKind::SamePlanTopUp => "top-up, same plan",
         CodeKind::Remainder => "remaining time",
         CodeKind::Direct => "licenses without codes",

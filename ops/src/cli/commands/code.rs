@@ -18,7 +18,7 @@ use clap::{Args, Subcommand};
 use events::ids::{CodeBatchId, LicenseId};
 use events::vocabulary::license::Plan;
 use nodes_api::{CodeFate, CodeFound, Done, FindCode, VoidSale, endpoints};
-use nodes_client::exit::usage;
+use nodes_client::exit::{refusal_details, usage};
 use nodes_client::stderr::say;
 use ops_present::interrupt::Interrupt;
 use ops_present::output::counted;
@@ -138,7 +138,7 @@ pub(crate) struct IssueArguments {
     /// Accept a term of 25 years or more
     #[arg(long = "allow-distant-date")]
     far_off: bool,
-    /// Issue top-up codes, which extend the existing license of the terminal on which they are entered
+    /// Issue top-up codes, which add time with their plan to the license of the terminal on which they are entered
     #[arg(long, conflicts_with = "resume")]
     top_up: bool,
     /// Allow the top-up codes to extend only licenses with the same plan
@@ -266,7 +266,7 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
             let reseller = identity.ok().and_then(|identity| identity.ok()?.reseller);
             let sold = arguments.sold(&usual(reseller));
             let issued = IssuedCodes::issue(sold, count, &mut EntropyRng(&OsEntropy));
-            let kind = if arguments.same_plan { TopUpKind::SamePlan } else { TopUpKind::AnyPlan };
+            let kind = if arguments.same_plan { TopUpKind::SamePlan } else { TopUpKind::OwnPlan };
             let mut codes =
                 IssuedCodes { top_up: arguments.top_up.then_some(kind), ..issued.map_err(usage)? };
             // Codes can be issued offline. They then get their lease before they are registered.
@@ -311,6 +311,12 @@ async fn issue(global: &Global, arguments: IssueArguments) -> Result<()> {
         Some(saved) => interrupt.or_result_of(saved.register(&api, &codes)).await,
         None => interrupt.or_result_of(register_codes(&api, &codes, unsent.reference.clone())).await,
     };
+    let refusal = done.as_ref().err().and_then(refusal_details);
+    if arguments.resume.is_none() && refusal.is_some_and(|it| it.reason == "unknown_plan") {
+        UnsentNote::remove(&file);
+        std::fs::remove_file(&file)?;
+        return done.map(drop);
+    }
     let done = done.context(unsent.what_to_do)?;
     if let Some(reference) = unsent.reference {
         if let Err(error) = (ReferenceFile { batch: codes.batch, reference }).write(&file) {

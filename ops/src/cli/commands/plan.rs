@@ -32,7 +32,7 @@ pub(crate) enum PlanCommand {
         /// How long the terminals of new licenses may play offline [default: unchanged, or 72h]
         #[arg(long = "lease", value_name = "DURATION", value_parser = span(Unit::Hours))]
         lease_hours: Option<u64>,
-        /// How long service continues after a paid period has run out, such as 7d; at most 30 days [default: unchanged, or 0]
+        /// How long service continues after a paid period has run out, such as 7d; at most 30 days [default: unchanged, or 3d]
         #[arg(long, value_name = "DAYS", value_parser = span(Unit::Days))]
         grace: Option<u64>,
         #[command(flatten)]

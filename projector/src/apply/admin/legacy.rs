@@ -38,7 +38,9 @@ pub(crate) fn raise_level(step: &mut Step<'_>, level: u16) -> Outcome {
     if starts(features::TOKEN_SUSPENSIONS) {
         writes::legacy::suspend_tokens_of_revoked(step);
     }
-    if starts(features::EXACT_PAID_TIME) {
+    if starts(features::TIMELINE) {
+        licensing::legacy::upgrade_ledgers(step);
+    } else if starts(features::EXACT_PAID_TIME) {
         licensing::legacy::upgrade_saved_plans(step);
     }
     if starts(features::LISTED_ERASURES) {

@@ -10,7 +10,10 @@ use crate::apply::writes::request::RequestStatus;
 use crate::state::license::{code_of, license_id};
 use crate::state::restore::LostSubject;
 use events::vocabulary::description::Subject;
-use events::vocabulary::{ChangesRepeated, Event, LostImportsAllowed};
+use events::vocabulary::{
+    ChangesRepeated, CodeRestored, CodeVoided, Event, LostImportsAllowed, OwnPlanTopUpsIssued,
+    TopUpCodesIssued,
+};
 
 impl Step<'_> {
     pub(crate) fn changes_repeated(&mut self, event: &ChangesRepeated) -> Outcome {
@@ -79,6 +82,11 @@ impl WorkingState {
             Event::ReferenceSet(event) => {
                 event.codes.iter().map(|code| LostSubject::License(license_id(code))).collect()
             }
+            Event::CodesIssued(issued)
+            | Event::TopUpCodesIssued(TopUpCodesIssued { codes: issued, .. })
+            | Event::OwnPlanTopUpsIssued(OwnPlanTopUpsIssued { codes: issued }) => {
+                issued.codes.iter().map(|code| LostSubject::Code(license_id(code))).collect()
+            }
             Event::UpdateCreated(_) | Event::UpdatePlanned(_) | Event::StagedUpdatePlanned(_) => {
                 deferred.keys().filter(|it| matches!(it, LostSubject::Rollout(_))).cloned().collect()
             }
@@ -93,6 +101,7 @@ impl WorkingState {
             LostSubject::Station(id) => self.stations.contains_key(id),
             LostSubject::Rollout(id) => self.index.rollouts.contains_key(id),
             LostSubject::Device(id) => self.handle_of(id).is_some(),
+            LostSubject::Code(id) => self.code_at(&code_of(id)).is_some(),
             LostSubject::License(id) => {
                 self.license_by_id(id).is_some() || self.code_at(&code_of(id)).is_some()
             }
@@ -106,6 +115,9 @@ fn subject_of(event: &Event) -> Option<LostSubject> {
         Event::ApiTokenRevoked(event) => Some(LostSubject::Token(event.token_id.clone())),
         Event::StationRevoked(event) => Some(LostSubject::Station(event.station)),
         Event::UpdateAborted(event) => Some(LostSubject::Rollout(event.rollout)),
+        Event::CodeVoided(CodeVoided { code, .. }) | Event::CodeRestored(CodeRestored { code, .. }) => {
+            Some(LostSubject::Code(license_id(code)))
+        }
         // It names a session, which no import brings back.
         Event::OwnerConfirmed(_) => None,
         _ => match event.description().subjects.first()? {

@@ -92,7 +92,7 @@ impl WorkingState {
         event: &LicenseCreated,
     ) -> Result<Option<Ledger>, Outcome> {
         let Some(until) = event.paid_until else { return Ok(None) };
-        let mut ledger = existing.map(|at| self.ledger(at)).unwrap_or_default();
+        let mut ledger = existing.map_or_else(|| self.new_ledger([]), |at| self.ledger(at));
         let reference = format!("import-{}", until.to_expiry().as_millis() / 1_000);
         // Repeating an import closes the gap that undoing an earlier one has left.
         let may_add = !legacy::imports_whole_periods(self)

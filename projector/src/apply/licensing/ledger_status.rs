@@ -2,6 +2,7 @@
 
 use super::legacy;
 use super::license_edit::LicenseEdit;
+use super::timeline::SharedPlan;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::device_history::HistoryEvent;
@@ -12,18 +13,42 @@ use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseOperation, LicenseState};
 use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName};
+use projector_ledger::{Credit, NEVER};
 
 impl WorkingState {
     pub(crate) fn add_entry(&self, ledger: &mut Ledger, origin: Origin, fact: Fact) {
-        ledger.entries.push(Entry { index: self.applied, recorded: self.stamp, origin, fact });
+        let interruption = if fact.sets_cancellation() { ledger.interruption(self.stamp) } else { None };
+        let facts = interruption.into_iter().chain([fact]);
+        ledger.entries.extend(facts.map(|fact| Entry::new(self.applied, self.stamp, origin, fact)));
     }
 
-    pub(super) fn merge_old_entries(&self, ledger: &mut Ledger) {
-        if legacy::merges_needed_entries(self) {
+    /// A short ledger is merged only if that changes no plan.
+    pub(super) fn merge_old_entries(&self, at: u32, ledger: &mut Ledger) {
+        if legacy::infers_plans(self) {
             return legacy::merge_old_entries(self, ledger);
         }
-        if !ledger.needs_old_entries() {
-            ledger.merge_old_entries(self.stamp);
+        let Some((horizon, license)) = ledger.merge_horizon(self.stamp).zip(self.licenses.get(at)) else {
+            return;
+        };
+        let Some(choices) = self.choices(license) else { return };
+        let account = |ledger: &Ledger| self.with_payments(choices.clone(), license, ledger);
+        let credit = account(&ledger.merge_basis(horizon)).credit_at(horizon.as_millis());
+        // An order can be voided while its code has time left.
+        let has_first_code = ledger.entries[0].code().is_some_and(|id| Some(id) == self.id_of_license(at));
+        if !credit.is_empty() && (has_first_code || ledger.has_pauses()) && !ledger.is_long() {
+            return;
+        }
+        let name = |credit: &Credit<SharedPlan>| Some(credit.plans.as_ref()?.iter().next()?.name.clone());
+        let by_plan = credit.chunk_by(|one, other| name(one) == name(other));
+        let sum =
+            |all: &[Credit<_>]| (all.iter().map(|it| it.millis).fold(0, u64::saturating_add), name(&all[0]));
+        let mut merged = ledger.clone();
+        merged.merge_old_entries(horizon, by_plan.map(sum).collect());
+        let future = |ledger: &Ledger| account(ledger).timeline().outline(self.stamp.as_millis()..NEVER);
+        if ledger.is_long()
+            || merged.entries.len() < ledger.entries.len() && future(&merged) == future(ledger)
+        {
+            *ledger = merged;
         }
     }
 
@@ -74,10 +99,11 @@ impl Step<'_> {
         apply: impl FnOnce(&mut Self, &License, &LedgerStatus),
     ) {
         let Some(&license) = self.state.licenses.existing(at) else { return };
-        self.state.merge_old_entries(&mut ledger);
+        self.state.merge_old_entries(at, &mut ledger);
         let status = self.state.status_with(at, &ledger);
         let plan_due = self.state.plan_due(at, &ledger);
-        let next_change = status.next_change.into_iter().chain(self.state.saved_plan_ends(at, &ledger)).min();
+        let next_change =
+            status.next_change.into_iter().chain(self.state.next_plan_at(&license, &ledger)).min();
         self.state.change_account(at, |account| account.ledger = ledger.pack());
         self.set_ledger_timer(at, next_change);
         if status.is_running && license.has_ended() {
@@ -134,7 +160,11 @@ impl Step<'_> {
         let expires = expiry(status.ends);
         let cancelled_from = status.cancelled_at.map(|_| expiry(status.paid_until));
         let was_cancelled_from = self.state.cancellation(edit.at).map(|_| self.state.paid_until(edit.at));
-        let has_moved = expires != license.expires || cancelled_from != was_cancelled_from;
+        // The paid date of credit that a cancellation has stopped moves with the clock, which is no change to report.
+        let is_stopped = || self.state.ledger(edit.at).credit_stops_at().is_some_and(|stop| stop <= self.now);
+        let has_moved = expires != license.expires
+            || cancelled_from != was_cancelled_from
+                && (operation.is_some() || was_cancelled_from.is_none() || !is_stopped());
         if has_moved && let Some(license) = self.state.licenses.get_mut(edit.at) {
             license.expires = expires;
             license.subscription.is_repaid = false;

@@ -1,134 +1,73 @@
-//! Plan changes that need no request: a period names another plan, or an add-on ends.
+//! Plan changes that need no request: the timeline reaches another plan, or an add-on ends.
 
-use super::catalog::with_add_ons;
 use super::legacy;
 use super::plan::SelectedPlan;
+use super::timeline::BasePlan;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::billing::{catalog_key, same_entitlements};
-use crate::state::ledger::{Ledger, Period, RankedPlan};
+use crate::state::ledger::Ledger;
 use crate::state::license::License;
-use crate::state::subscription::{PlanContext, Subscription};
+use crate::state::subscription::PlanContext;
 use events::time::Timestamp;
-use events::vocabulary::billing::{End, HoldName, PlanSelection};
-
-/// Stands for the end of a lifetime license where plans are compared.
-const CENTURY_MS: u64 = 100 * 365 * 86_400_000;
+use events::vocabulary::billing::PlanSelection;
 
 impl WorkingState {
     /// The name and entitlements of the plan at a time, without add-ons.
     pub(crate) fn deciding_plan(
         &self,
         license: &License,
-        choice: Option<u32>,
         ledger: &Ledger,
         time: Timestamp,
-    ) -> Option<(&str, Vec<String>)> {
-        let chosen = self.plan_with(license, Subscription { plan: choice, ..license.subscription })?;
-        if legacy::delays_plans_by_one_period(self) {
-            return Some(legacy::deciding_plan(self, chosen, choice, ledger, time));
+    ) -> Option<BasePlan> {
+        if legacy::infers_plans(self) {
+            return legacy::plan_at(self, license, ledger, time);
         }
-        let named = self.named_plans(license, choice, ledger)?;
-        let period = ledger.saved_plan(time, &named).map_or_else(|| named(time).0, |saved| saved.period);
-        let due = period.and_then(|it| self.catalog_plan(it.terms.plan.as_ref()?)).unwrap_or(chosen);
-        // A special order keeps its own entitlements. Under another plan, it keeps those that its plan lacks.
-        let mut own = self.without_add_ons(chosen, self.add_ons_in(choice));
-        if catalog_key(&due.name) == catalog_key(&chosen.name) {
-            return Some((&due.name, own));
-        }
-        let regular = self.catalog_plan(&chosen.name);
-        own.retain(|it| regular.is_some_and(|plan| !plan.entitlements.contains(it)));
-        Some((&due.name, with_add_ons(&due.entitlements, &own)))
+        Some(BasePlan::of_all(&self.timeline(license, ledger)?.since(time.as_millis()).first()?.plans))
     }
 
-    /// The plan for each time, apart from pauses. Of the latest period and the explicit `choice`, the one that started
-    /// later wins. A period without a plan takes no larger plan from another one that it overlaps.
-    fn named_plans<'a>(
-        &'a self,
-        license: &License,
-        choice: Option<u32>,
-        ledger: &'a Ledger,
-    ) -> Option<impl Fn(Timestamp) -> RankedPlan<'a> + use<'a>> {
-        let chosen = self.plan_with(license, Subscription { plan: choice, ..license.subscription })?;
-        let chosen_rank = self.plan_rank(&chosen.name);
-        let chosen_at = self.plan_in(choice).map(|(_, starts)| starts);
-        Some(move |time| {
-            let rank = |name: &str| self.plan_rank(name);
-            let ranked = |period: Option<Period<'a>>| {
-                let period = period.filter(|it| Some(it.starts) > chosen_at);
-                (period, period.and_then(|it| it.terms.plan.as_deref()).map_or(chosen_rank, rank))
-            };
-            let continued = ledger.continued_periods(time, chosen_rank, rank).into_iter().map(ranked);
-            let latest = ranked(ledger.latest_period(time, chosen_rank, rank));
-            continued.fold(latest, |largest, other| if other.1 > largest.1 { other } else { largest })
-        })
-    }
-
-    pub(super) fn plan_rank(&self, name: &str) -> usize {
-        self.catalog_plan(name).map_or(0, |plan| plan.entitlements.len())
-    }
-
-    /// When the paused time that now delays a smaller plan is used up, unless a pause intervenes.
-    pub(super) fn saved_plan_ends(&self, at: u32, ledger: &Ledger) -> Option<Timestamp> {
-        if legacy::delays_plans_by_one_period(self) {
-            return None;
+    /// When another plan applies without a further entry.
+    pub(super) fn next_plan_at(&self, license: &License, ledger: &Ledger) -> Option<Timestamp> {
+        if legacy::infers_plans(self) {
+            return legacy::saved_plan_ends(self, license, ledger, self.stamp);
         }
-        let license = self.licenses.get(at)?;
-        let named = self.named_plans(license, self.plan_context(license.subscription.plan).choice, ledger)?;
-        let saved = ledger.saved_plan(self.stamp, named)?;
-        let pause = ledger
-            .open_holds(self.stamp)
-            .find(|it| it.id.name == HoldName::Pause && it.is_active(self.stamp));
-        Some(pause.and_then(|it| it.until.time()).unwrap_or(self.stamp).plus_millis(saved.millis))
+        let timeline = self.timeline(license, ledger)?;
+        let (present, later) = timeline.since(self.stamp.as_millis()).split_first()?;
+        let next = later.iter().find(|it| !it.plans.iter().eq(present.plans.iter()))?;
+        let starts = Timestamp::from_millis(next.time.start);
+        ledger.cancellation_date().is_none_or(|ends| starts < ends).then_some(starts)
     }
 
     /// Whether some of the paid time has another plan than the present, or lacks one of its add-ons.
     pub(super) fn changes_within_paid_time(&self, at: u32, license: &License) -> bool {
-        let Subscription { plan, next_plan, .. } = license.subscription;
-        let ledger = self.ledger(at);
-        let context = self.plan_context(plan);
-        let scheduled = self.plan_in(next_plan).map(|(_, starts)| starts);
-        let add_on_ends = context.add_on_ends.values().copied().min();
-        let plan_at = |time| {
-            let choice =
-                if scheduled.is_some_and(|starts| starts <= time) { next_plan } else { context.choice };
-            self.deciding_plan(license, choice, &ledger, time)
-        };
-        let paid_until = |time| ledger.status(time).paid_until;
-        let holds = ledger.open_holds(self.stamp).map(|it| (it.starts, it.until));
-        let times = ledger.periods().map(|it| (it.starts, it.until)).chain(holds);
-        let edges = times.flat_map(|(starts, until)| [Some(starts), until.time()]);
-        let edges = edges.chain([scheduled, add_on_ends, Some(self.stamp)]).flatten();
-        let edges = edges.filter(|time| *time >= self.stamp);
-        // Between two edges, paused time can delay a smaller plan, so both ends are compared.
-        let end_of = |end: End| end.time().unwrap_or(self.stamp.plus_millis(CENTURY_MS));
-        let edges = edges.flat_map(|time| [Some(time), paid_until(time).map(end_of)]).flatten();
-        let mut paid = edges
-            .flat_map(|time| [time, Timestamp::from_millis(time.as_millis().saturating_sub(1))])
-            .filter(|time| *time > self.stamp && paid_until(*time) > Some(End::At(*time)));
-        paid.any(|time| add_on_ends.is_some_and(|end| end <= time) || plan_at(time) != plan_at(self.stamp))
+        if legacy::infers_plans(self) {
+            return legacy::changes_within_paid_time(self, at, license);
+        }
+        let Some(timeline) = self.timeline(license, &self.ledger(at)) else { return false };
+        let add_on_ends = self.plan_context(license.subscription.plan).add_on_ends.into_values().min();
+        let future = timeline.since(self.stamp.as_millis());
+        future.iter().filter(|it| it.source.is_served()).any(|it| {
+            BasePlan::of_all(&it.plans) != BasePlan::of_all(&future[0].plans)
+                || add_on_ends.is_some_and(|end| end.as_millis() < it.time.end)
+        })
     }
 
     /// The plan that this ledger gives the license, unless it has that plan already.
     pub(crate) fn plan_due(&self, at: u32, ledger: &Ledger) -> Option<SelectedPlan> {
         let license = self.licenses.get(at)?;
-        let choice = self.plan_context(license.subscription.plan).choice;
-        let (name, base) = self.deciding_plan(license, choice, ledger, self.stamp)?;
-        let current = self.plan_of(license)?;
-        let is_same_plan = catalog_key(&current.name) == catalog_key(name);
-        if is_same_plan && (legacy::freezes_plans_of_periods(self) || !self.has_plan_of_period(license)) {
-            return None;
+        if legacy::infers_plans(self) {
+            return legacy::plan_due(self, license, ledger);
         }
-        let due = self.select_plan(current, name, &base, &self.add_ons_of(license), self.stamp).ok()?;
-        (!is_same_plan || !same_entitlements(&due.plan.entitlements, &current.entitlements)).then_some(due)
-    }
-
-    /// Whether a period has replaced the plan that was sold or chosen.
-    fn has_plan_of_period(&self, license: &License) -> bool {
-        let Some((current, _)) = self.plan_in(license.subscription.plan) else { return false };
-        let choice = self.plan_context(license.subscription.plan).choice;
-        self.plan_with(license, Subscription { plan: choice, ..license.subscription })
-            .is_some_and(|chosen| catalog_key(&chosen.name) != catalog_key(&current.name))
+        let timeline = self.timeline(license, ledger)?;
+        let plans = &timeline.since(self.stamp.as_millis()).first()?.plans;
+        let (current, add_ons) = (self.plan_of(license)?, self.add_ons_of(license));
+        let select =
+            |base: &BasePlan| self.select_plan(current, &base.name, &base.entitlements, &add_ons, self.stamp);
+        // Several plans together may not fit into a license token.
+        let due = select(&BasePlan::of_all(plans)).ok().or_else(|| select(plans.iter().next()?).ok())?;
+        let is_present = catalog_key(&current.name) == catalog_key(&due.plan.name)
+            && same_entitlements(&current.entitlements, &due.plan.entitlements);
+        (!is_present).then_some(due)
     }
 }
 
@@ -143,16 +82,22 @@ impl Step<'_> {
         self.announce_plan(&edit);
     }
 
-    /// After an edit of the catalog, which skips special orders even while they have the plan of a period.
+    /// An edit of the catalog rewrites only the licenses that have exactly that plan. This reads every ledger.
     pub(super) fn update_plans_of_periods(&mut self) {
         let state = &*self.state;
-        let has_other_plan = state.licenses.numbered().filter(|(_, it)| state.has_plan_of_period(it));
-        // Between the edits of two plans, their order by size can differ. That must switch no plan.
         let is_outdated = |&(at, license): &(u32, &License)| {
-            let plans = state.plan_due(at, &state.ledger(at)).zip(state.plan_of(license));
-            plans.is_some_and(|(due, current)| due.plan.name == current.name)
+            if legacy::infers_plans(state) {
+                return legacy::has_outdated_plan(state, at, license);
+            }
+            state.stored_ledger(at).is_some_and(|ledger| {
+                let timer =
+                    state.account(at).map(|account| account.timer).filter(|timer| *timer > state.stamp);
+                let next = state.next_plan_at(license, &ledger);
+                state.plan_due(at, &ledger).is_some()
+                    || next.is_some_and(|next| timer.is_none_or(|it| next < it))
+            })
         };
-        for at in Vec::from_iter(has_other_plan.filter(is_outdated).map(|(at, _)| at)) {
+        for at in Vec::from_iter(state.licenses.numbered().filter(is_outdated).map(|(at, _)| at)) {
             self.recalculate(at);
         }
     }

@@ -7,10 +7,10 @@ use super::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
-use crate::state::billing::{catalog_key, same_entitlements};
+use crate::state::billing::same_entitlements;
 use crate::state::device_history::HistoryEvent;
 use crate::state::license::License;
-use crate::state::subscription::{ChangeDetail, PlanContext};
+use crate::state::subscription::{ChangeDetail, PlanContext, PlanRequest};
 use crate::vocabulary::LicenseMove;
 use events::time::Timestamp;
 use events::vocabulary::billing::PlanSelection;
@@ -22,6 +22,8 @@ pub(crate) struct SelectedPlan {
     pub plan: Plan,
     pub(super) add_ons: Vec<String>,
     pub(super) starts: Timestamp,
+    /// False if it leaves the license's own plan as it is.
+    pub(super) is_choice: bool,
 }
 
 impl WorkingState {
@@ -34,6 +36,7 @@ impl WorkingState {
     /// The plan changes that a selection makes, in order.
     pub(crate) fn selected_plans(
         &self,
+        at: u32,
         license: &License,
         selection: &PlanSelection,
     ) -> Result<Vec<SelectedPlan>, Outcome> {
@@ -44,28 +47,12 @@ impl WorkingState {
             self.select_plan(current, name, base, add_ons, starts)
         };
         match selection {
-            PlanSelection::Plan { name, .. } if catalog_key(name) == catalog_key(&current.name) => {
-                scheduled.ok_or(Outcome::Duplicate)?;
-                Ok(vec![SelectedPlan {
-                    plan: current.clone(),
-                    add_ons: add_ons.to_vec(),
-                    starts: self.stamp,
-                }])
-            }
             PlanSelection::Plan { name, entitlements, starts } => {
-                let (name, base) =
-                    self.catalog_plan(name).map_or((name, entitlements), |it| (&it.name, &it.entitlements));
-                let next = select(
-                    name,
-                    base,
-                    &self.add_ons_of(license),
-                    starts.unwrap_or_default().max(self.stamp),
-                )?;
-                if scheduled == Some((&next.plan, next.starts)) {
-                    Err(Outcome::Duplicate)
-                } else {
-                    Ok(vec![next])
+                let starts = starts.unwrap_or_default().max(self.stamp);
+                if legacy::infers_plans(self) {
+                    return Ok(vec![legacy::chosen_plan(self, license, (name, entitlements), starts)?]);
                 }
+                Ok(vec![self.chosen_plan(at, license, (name, entitlements), starts)?])
             }
             PlanSelection::AddOns { .. } | PlanSelection::TemporaryAddOns { .. } => {
                 let (names, ends) = self.selected_add_ons(license, selection);
@@ -107,7 +94,7 @@ impl WorkingState {
         });
         let is_add_on = |it: &&String| !base.contains(it) || follows;
         let add_ons = add_ons.iter().filter(is_add_on).cloned().collect();
-        Ok(SelectedPlan { plan, add_ons, starts })
+        Ok(SelectedPlan { plan, add_ons, starts, is_choice: false })
     }
 
     /// All add-ons after a selection, and the ends of the temporary ones. An add-on without an end never gets one.
@@ -225,10 +212,12 @@ impl Step<'_> {
             is_automatic: edit.before.is_none(),
             ..self.state.plan_context(edit.license.subscription.plan)
         };
-        for SelectedPlan { plan, add_ons, starts } in self.state.selected_plans(&edit.license, selection)? {
-            let change = self.set_plan(edit, plan, &add_ons, starts);
-            if !matches!(selection, PlanSelection::Plan { .. }) {
-                self.set_plan_context(change, context.clone());
+        for selected in self.state.selected_plans(edit.at, &edit.license, selection)? {
+            let change = self.set_plan(edit, selected.plan, &selected.add_ons, selected.starts);
+            if !selected.is_choice {
+                // The scheduled change is recorded again, with the new add-ons.
+                let request = self.scheduled_request(edit).filter(|_| selected.starts > self.now);
+                self.set_plan_context(change, PlanContext { request, ..context.clone() });
             }
         }
         if let PlanSelection::TemporaryAddOns { until, .. } = *selection
@@ -255,9 +244,22 @@ impl Step<'_> {
         let scheduled = self.state.plan_in(edit.license.subscription.next_plan);
         if let Some((plan, starts)) = scheduled.filter(|(_, starts)| *starts <= self.now) {
             let add_ons = self.state.add_ons_in(edit.license.subscription.next_plan).to_vec();
-            self.set_plan(&edit, plan.clone(), &add_ons, starts);
+            let change = self.set_plan(&edit, plan.clone(), &add_ons, starts);
+            if let Some(request) = self.scheduled_request(&edit) {
+                let previous = self.state.plan_context(edit.license.subscription.plan).choice;
+                let request = Some(PlanRequest { previous, ..request });
+                self.set_plan_context(
+                    change,
+                    PlanContext { request, ..self.state.plan_context(Some(change)) },
+                );
+            }
             self.recalculate(at);
         }
+    }
+
+    fn scheduled_request(&self, edit: &LicenseEdit<'_>) -> Option<PlanRequest> {
+        self.state
+            .plan_request(edit.license.subscription.next_plan.filter(|_| !legacy::infers_plans(self.state))?)
     }
 
     /// Records an explicit choice of a plan, and returns the index of the change.
@@ -271,8 +273,10 @@ impl Step<'_> {
         let recorded = self.record_plan(edit, plan, add_ons, starts);
         let change = Some(recorded);
         let context = self.state.plan_context(edit.license.subscription.plan);
-        if !context.add_on_ends.is_empty() || !context.all_add_ons.is_empty() {
-            self.set_plan_context(recorded, PlanContext { choice: change, ..context });
+        let request = PlanRequest { made: self.now, starts, previous: context.choice };
+        let request = (!legacy::infers_plans(self.state)).then_some(request);
+        if request.is_some() || !context.add_on_ends.is_empty() || !context.all_add_ons.is_empty() {
+            self.set_plan_context(recorded, PlanContext { choice: change, request, ..context });
         }
         if starts > self.now {
             self.change_subscription(edit.at, |subscription| subscription.next_plan = change);

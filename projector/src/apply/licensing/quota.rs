@@ -4,11 +4,13 @@
 //! larger one, because time without a plan continues the plan of its license.
 
 use super::codes::NAME_BYTES_MAX;
+use super::legacy;
 use super::reseller::{Scope, require};
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::step::Step;
 use crate::state::billing::catalog_key;
 use crate::state::ledger::Ledger;
+use crate::vocabulary::CodeKind;
 use events::ids::CodeDigest;
 use events::vocabulary::billing::{End, LedgerChange};
 use events::vocabulary::{CodesIssued, LedgerChanged, QuotaChanged};
@@ -32,17 +34,21 @@ impl Scope<'_> {
     pub(super) fn check_issue(self, event: &CodesIssued, keeps_to_plan: bool) -> Result<(), Decline> {
         let (state, plan) = (self.state, &event.plan);
         let new = event.codes.iter().filter(|code| state.code_at(code).is_none()).count();
-        if !self.is_limited() || new == 0 && !event.codes.is_empty() {
+        if new == 0 && !event.codes.is_empty()
+            || !self.is_limited() && legacy::trusts_resellers_without_quota(state)
+        {
             return Ok(());
         }
         let defined = state.catalog_plan(&plan.name).ok_or(Decline::UnknownPlan)?;
-        let batch = state.index.code_batches.get(&event.batch).and_then(|at| state.code_batches.get(*at));
-        let is_countable = keeps_to_plan
-            && plan.term_seconds > 0
+        let is_regular = plan.term_seconds > 0
             && plan.lease_seconds <= defined.lease_seconds
-            && plan.entitlements.iter().all(|it| defined.entitlements.contains(it))
-            && batch.is_none_or(|batch| batch.is_charged || batch.reseller != event.reseller);
-        require(is_countable, Decline::OutsideQuota)?;
+            && plan.entitlements.iter().all(|it| defined.entitlements.contains(it));
+        if !self.is_limited() {
+            return require(is_regular, Decline::OutsideCatalog);
+        }
+        let batch = state.index.code_batches.get(&event.batch).and_then(|at| state.code_batches.get(*at));
+        let is_charged = batch.is_none_or(|batch| batch.is_charged || batch.reseller != event.reseller);
+        require(is_regular && keeps_to_plan && is_charged, Decline::OutsideQuota)?;
         self.require_left(&plan.name, i128::from(plan.term_seconds) * 1_000 * new as i128)
     }
 
@@ -60,15 +66,27 @@ impl Scope<'_> {
     /// A payment costs all the service that it adds: its own time, a gap that it bridges, and a new grace period.
     pub(super) fn charge_of(self, event: &LedgerChanged) -> Result<Option<Charge>, Decline> {
         let state = self.state;
-        let at = state.license_by_id(&event.license).filter(|_| self.is_limited());
+        if !self.is_limited() {
+            let until = match &event.change {
+                LedgerChange::PayPeriod { until, .. } => Some(*until),
+                LedgerChange::RecordPeriod(period) => Some(period.until),
+                _ => None,
+            };
+            let may_pay = until != Some(End::Never) || legacy::trusts_resellers_without_quota(state);
+            return require(may_pay, Decline::OutsideCatalog).map(|()| None);
+        }
+        let at = state.license_by_id(&event.license);
         let plan = at.and_then(|at| state.plan_of(state.licenses.get(at)?));
         let (Some(at), Some(plan)) = (at, plan) else { return Ok(None) };
         let Ok(after) = state.ledger_after(at, event) else { return Ok(None) };
+        let assumed = after.entries.last().and_then(|entry| state.catalog_plan(entry.assumed_plan.as_ref()?));
+        let plan = assumed.unwrap_or(plan);
         let has_plan = |name: &str| catalog_key(name) == catalog_key(&plan.name);
         match &event.change {
             LedgerChange::RedeemCode { code } => {
                 let batch = state.code(code).and_then(|code| state.code_batches.get(code.batch));
-                let is_for_plan = batch.is_some_and(|batch| has_plan(&batch.plan.name));
+                let is_for_plan =
+                    batch.is_some_and(|it| it.kind == CodeKind::OwnPlanTopUp || has_plan(&it.plan.name));
                 return require(is_for_plan, Decline::OutsideQuota).map(|()| None);
             }
             LedgerChange::PayPeriod { until, .. } => require(*until != End::Never, Decline::OutsideQuota)?,
@@ -80,7 +98,7 @@ impl Scope<'_> {
             _ => return Ok(None),
         }
         let mut before = state.ledger(at);
-        state.merge_old_entries(&mut before);
+        state.merge_old_entries(at, &mut before);
         let service = |ledger: &Ledger| ledger.total_service_millis(state.grace_seconds(&plan.name));
         let millis = (service(&after) - service(&before)).max(0);
         self.require_left(&plan.name, millis)?;

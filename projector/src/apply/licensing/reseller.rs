@@ -44,6 +44,7 @@ impl Scope<'_> {
             }
             Event::CodesIssued(event) => self.admit_codes(event, true)?,
             Event::TopUpCodesIssued(event) => self.admit_codes(&event.codes, event.same_plan)?,
+            Event::OwnPlanTopUpsIssued(event) => self.admit_codes(&event.codes, true)?,
             Event::ReferenceSet(event) => event.codes.iter().try_for_each(|code| self.require_code(code))?,
             Event::SaleVoided(event) => {
                 for code in &event.codes {

@@ -12,8 +12,8 @@ use events::ids::{AddressDigest, CustomerDigest, DeviceId, LogIndex};
 use events::vocabulary::description::Subject;
 use events::vocabulary::network::NetworkFacts;
 use events::vocabulary::{
-    AllowanceEnded, CodeReplaced, CodeRestored, CodeVoided, Event, LargeChangeConfirmed, LargeChangeRejected,
-    LargeChangeUndone, LedgerChanged, SubjectAllowed,
+    AllowanceEnded, CodeReplaced, CodeRestored, CodeVoided, CustomerSet, Event, LargeChangeConfirmed,
+    LargeChangeRejected, LargeChangeUndone, LedgerChanged, LicenseCreated, SubjectAllowed,
 };
 use std::collections::BTreeSet;
 
@@ -34,6 +34,7 @@ impl WorkingState {
         let mut has_erased_reason = false;
         for event in events.iter_mut() {
             self.conceal_per_device(index, event, &mut networks);
+            self.conceal_former_customer(index, event);
             if self.is_event_erased(event, index) {
                 has_erased_reason |= event.reason_mut().map(erase).is_some();
                 self.conceal_names(index, event);
@@ -126,6 +127,18 @@ impl WorkingState {
                 changes.any(|change| change.id == *large_change && change.asked.reason == ERASED)
             }
             _ => event.description().subjects.into_iter().any(|it| self.is_subject_erased(it, index)),
+        }
+    }
+
+    /// A license that has gone to another customer is not erased with its former one.
+    fn conceal_former_customer(&self, index: LogIndex, event: &mut Event) {
+        if let Event::LicenseCreated(LicenseCreated { customer, .. })
+        | Event::CustomerSet(CustomerSet { customer, .. }) = event
+            && let Some(key) = self.additions.customer_key.or(self.unlogged_customer_key)
+            && self.erasures().covers(Owner::customer(key.digest(customer)), index)
+            && self.index.customers.find(&self.additions.billing.customers, customer, 0).next().is_none()
+        {
+            erase(customer);
         }
     }
 

@@ -190,7 +190,9 @@ impl Step<'_> {
                 Fact::Hold { id, .. } | Fact::Lift { id } | Fact::HoldShortened { id, .. } => {
                     id.reference.as_mut()
                 }
+                Fact::Kept { payment, .. } => payment.as_mut(),
                 Fact::EndSet { .. }
+                | Fact::Interruption { .. }
                 | Fact::Renewal { .. }
                 | Fact::RenewalShortened { .. }
                 | Fact::Repaid { .. }

@@ -71,7 +71,7 @@ impl WorkingState {
     pub(super) fn hit_by_selection(&self, event: &PlanSelected) -> Option<(Slot, Harm)> {
         let at = self.license_by_id(&event.license)?;
         let license = self.licenses.get(at)?;
-        let selected = self.selected_plans(license, &event.selection).ok()?;
+        let selected = self.selected_plans(at, license, &event.selection).ok()?;
         let harm = plan_change(self.plan_of(license)?, &selected.first()?.plan.entitlements);
         Some((self.attached_handle(at).map_or(NO_DEVICE, DeviceHandle::slot), harm))
     }

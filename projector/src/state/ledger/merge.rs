@@ -1,9 +1,9 @@
 //! Merges old entries into one balance, so that a ledger stays small. The status does not change.
 
-use super::status::BRIDGED_MILLIS;
-use super::{Entry, Fact, Ledger, Origin};
+use super::{Entry, Fact, Ledger, Origin, Period};
 use events::time::{DAY_MILLIS, Timestamp};
-use events::vocabulary::billing::{End, HoldName};
+use events::vocabulary::billing::End;
+use projector_ledger::BRIDGED_MILLIS;
 use std::collections::BTreeSet;
 
 /// Entries are kept for more than 13 months after they were recorded, and after their time has ended.
@@ -11,44 +11,58 @@ const KEPT_MILLIS: u64 = 400 * DAY_MILLIS;
 /// About ten years of monthly invoices.
 const UNMERGED_ENTRIES_MAX: usize = 128;
 
+/// What a merge keeps because plans and grace periods depend on it.
+pub(super) struct Retained {
+    /// The start of the periods whose plan later time continues.
+    pub plan_starts: Option<Timestamp>,
+    /// The position from which ended pauses stay.
+    pub first_pause: Option<usize>,
+    pub has_saved_time: bool,
+    /// If empty, the credit gets one entry without a plan.
+    pub credit: Vec<(u64, Option<String>)>,
+}
+
 impl Ledger {
-    /// Whether a merge should wait, because it keeps only the plan at its horizon. An earlier plan can still apply to paused
-    /// time, also if only a later payment names a plan, or return when a period inside a longer one ends.
-    pub(crate) fn needs_old_entries(&self) -> bool {
-        let has_nested_plan = || {
-            let named = Vec::from_iter(self.periods().filter(|it| it.terms.plan.is_some()));
-            let mut unnamed = self.periods().filter(|it| it.terms.plan.is_none());
-            unnamed.any(|outer| {
-                named.iter().any(|it| End::At(outer.starts) < it.until && it.until < outer.until)
-            })
-        };
-        self.entries.len() < UNMERGED_ENTRIES_MAX && (self.has_pauses() || has_nested_plan())
-    }
-
-    pub(crate) fn merge_old_entries(&mut self, now: Timestamp) {
-        self.merge(now, true);
-    }
-
-    /// Grace periods and plans depend on the time that past pauses have saved.
-    pub(super) fn merge(&mut self, now: Timestamp, keeps_saved_time: bool) {
+    /// The time up to which a merge replaces entries. `None` if there are too few of them.
+    pub(crate) fn merge_horizon(&self, now: Timestamp) -> Option<Timestamp> {
         let horizon = Timestamp::from_millis(now.as_millis().saturating_sub(KEPT_MILLIS));
+        self.entries.iter().take_while(|entry| entry.recorded <= horizon).nth(1).map(|_| horizon)
+    }
+
+    /// Whether it is merged even if that loses details of its plans.
+    pub(crate) fn is_long(&self) -> bool {
+        self.entries.len() >= UNMERGED_ENTRIES_MAX
+    }
+
+    /// A recent `EndSet` or `Repaid` can still be undone, so the balance must not depend on it.
+    pub(crate) fn merge_basis(&self, horizon: Timestamp) -> Ledger {
+        let counts = |entry: &&Entry| entry.recorded <= horizon || !entry.fact.replaces_payments();
+        self.with_entries(self.entries.iter().filter(counts).cloned())
+    }
+
+    /// `credit` is what waits at the horizon, oldest first, with the name of its plan.
+    pub(crate) fn merge_old_entries(&mut self, horizon: Timestamp, credit: Vec<(u64, Option<String>)>) {
+        let is_paid = |it: &Period<'_>| !it.is_refunded && !it.terms.is_goodwill && it.starts <= horizon;
+        let named = self.periods().filter(|it| is_paid(it) && self.entries[it.position].plan().is_some());
+        let plan_starts = named.map(|it| it.starts).max();
+        self.merge(horizon, Retained { plan_starts, first_pause: None, has_saved_time: true, credit });
+    }
+
+    pub(super) fn merge(&mut self, horizon: Timestamp, retained: Retained) {
+        let Retained { plan_starts, first_pause, has_saved_time, mut credit } = retained;
         let old = self.entries.iter().take_while(|entry| entry.recorded <= horizon).count();
-        if old < 2 {
-            return;
-        }
-        // A recent `EndSet` or `Repaid` can still be undone, so the balance must not depend on it.
-        let mut basis = self.clone();
-        basis.entries.retain(|entry| entry.recorded <= horizon || !entry.fact.replaces_payments());
+        let basis = self.merge_basis(horizon);
         let coverage = basis.coverage(horizon.as_millis());
 
         let open_holds: BTreeSet<_> = self.open_holds(horizon).map(|hold| hold.position).collect();
         let last_cancellation =
             self.entries.iter().take(old).rposition(|entry| entry.fact.sets_cancellation());
-        // Credit and renewals keep the plan of an old period for as long as they last.
-        let plan_starts = self.latest_period(horizon, 0, |_| 1).map(|period| period.starts);
         let is_needed = |position: usize, entry: &Entry| match entry.fact {
             Fact::Period { starts, until, .. } => !has_ended(until, horizon) || Some(starts) == plan_starts,
-            Fact::HoldShortened { until, .. } | Fact::Renewal { paid_until: until } => until > horizon,
+            Fact::HoldShortened { until, .. }
+            | Fact::Renewal { paid_until: until }
+            | Fact::Interruption { until, .. } => until > horizon,
+            Fact::Kept { until, .. } => until > End::At(horizon),
             Fact::EndSet { .. } | Fact::Repaid { .. } => position == basis.first_effective(),
             Fact::Hold { .. } => open_holds.contains(&position),
             Fact::Cancellation { ends } => ends.is_some() && Some(position) == last_cancellation,
@@ -60,7 +74,6 @@ impl Ledger {
             | Fact::Lift { .. }
             | Fact::RenewalShortened { .. } => false,
         };
-        let first_pause = self.first_awaited_pause(horizon).filter(|_| keeps_saved_time);
         let mut kept = Vec::new();
         for (position, entry) in self.entries.drain(..old).enumerate() {
             if is_needed(position, &entry) {
@@ -79,25 +92,22 @@ impl Ledger {
         });
 
         let paid_until = coverage.stretches.last().map(|stretch| Timestamp::from_millis(stretch.end));
-        let derived = |fact| Entry { index: 0, recorded: horizon, origin: Origin::Derived, fact };
-        kept.push(derived(Fact::Balance { credit_millis: coverage.credit_millis, paid_until }));
-        if keeps_saved_time && coverage.credit_millis > 0 {
+        let derived = |fact| Entry::new(0, horizon, Origin::Derived, fact);
+        if credit.is_empty() {
+            credit.push((coverage.credit_millis, None));
+        }
+        for (credit_millis, assumed_plan) in credit {
+            kept.push(Entry { assumed_plan, ..derived(Fact::Balance { credit_millis, paid_until }) });
+        }
+        if has_saved_time && coverage.credit_millis > 0 {
             let millis = basis.recurring().coverage(horizon.as_millis()).credit_millis;
             kept.extend((millis > 0).then(|| derived(Fact::SavedTime { millis })));
         }
         self.entries.splice(..0, kept);
     }
-
-    /// The position of the first pause in a period that is not merged yet. A smaller plan waits for the time that it saved.
-    fn first_awaited_pause(&self, horizon: Timestamp) -> Option<usize> {
-        let unfinished = self.periods().filter(|it| it.until != End::Never && !has_ended(it.until, horizon));
-        let from = unfinished.map(|it| End::At(it.starts)).min()?;
-        let mut pauses = self.holds().into_iter().filter(|hold| hold.id.name == HoldName::Pause);
-        pauses.find(|pause| pause.until > from).map(|pause| pause.position)
-    }
 }
 
-fn has_ended(until: End, horizon: Timestamp) -> bool {
+pub(super) fn has_ended(until: End, horizon: Timestamp) -> bool {
     until.time().is_some_and(|end| end.plus_millis(BRIDGED_MILLIS) < horizon)
 }
 

@@ -1,22 +1,23 @@
 //! A license's ledger: its payments, holds and cancellations, in the order in which they were recorded.
 //! [`Ledger::status`] derives the end date and the service status from them.
 
+mod account;
 mod holds;
-mod legacy;
+pub(crate) mod legacy;
 mod merge;
 mod periods;
 mod renewals;
-mod saved_plan;
 mod status;
+mod undo;
 
 pub(crate) use holds::{Hold, HoldId};
 pub(crate) use periods::{Period, PeriodTerms, RENEWAL_PREFIX, is_import};
-pub(crate) use saved_plan::RankedPlan;
 pub(crate) use status::LedgerStatus;
 
 use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName};
+use legacy::LedgerLevel;
 use serde::{Deserialize, Serialize};
 
 /// A ledger with this many entries accepts no further payments, holds or cancellations until old ones are merged.
@@ -25,6 +26,7 @@ pub const LEDGER_ENTRIES_MAX: usize = 2_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ledger {
     pub entries: Vec<Entry>,
+    pub level: LedgerLevel,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +35,9 @@ pub(crate) struct Entry {
     pub recorded: Timestamp,
     pub origin: Origin,
     pub fact: Fact,
+    /// The plan of a payment whose request named none. [`Ledger::pack`] stores it last. Since feature level 16.
+    #[serde(skip)]
+    pub assumed_plan: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,6 +119,25 @@ pub(crate) enum Fact {
         renewal: LogIndex,
         millis: u64,
     },
+    /// The time during which an earlier cancellation was in effect. Since feature level 16.
+    Interruption {
+        starts: Timestamp,
+        until: Timestamp,
+    },
+    /// Goodwill that adds the entitlements of an earlier feature level, and ends with a refund of `payment`. Since feature
+    /// level 16.
+    Kept {
+        payment: Option<String>,
+        entitlements: Vec<String>,
+        starts: Timestamp,
+        until: End,
+    },
+}
+
+impl Entry {
+    pub(crate) const fn new(index: LogIndex, recorded: Timestamp, origin: Origin, fact: Fact) -> Self {
+        Entry { index, recorded, origin, fact, assumed_plan: None }
+    }
 }
 
 impl Fact {
@@ -121,7 +145,7 @@ impl Fact {
         Fact::Period { reference, starts, until, terms: PeriodTerms::default() }
     }
 
-    fn sets_cancellation(&self) -> bool {
+    pub(crate) fn sets_cancellation(&self) -> bool {
         matches!(self, Fact::Cancellation { .. } | Fact::CancellationAtPeriodEnd)
     }
 
@@ -152,12 +176,21 @@ impl Fact {
 }
 
 impl Ledger {
+    /// Another ledger that is read by the same rules.
+    pub(crate) fn with_entries(&self, entries: impl IntoIterator<Item = Entry>) -> Self {
+        Ledger { entries: entries.into_iter().collect(), level: self.level }
+    }
+
     pub(crate) fn facts(&self) -> impl DoubleEndedIterator<Item = &Fact> {
         self.entries.iter().map(|entry| &entry.fact)
     }
 
     pub(crate) fn payment(&self, reference: &str) -> Option<&Fact> {
         self.facts().find(|fact| fact.payment_reference() == Some(reference))
+    }
+
+    pub(crate) fn has_pauses(&self) -> bool {
+        self.facts().any(|fact| fact.is_about_pause() || matches!(fact, Fact::SavedTime { .. }))
     }
 
     pub(crate) fn is_refunded(&self, reference: &str) -> bool {
@@ -167,6 +200,17 @@ impl Ledger {
     pub(crate) fn cancellation(&self) -> Option<&Entry> {
         let last = self.entries.iter().rfind(|entry| entry.fact.sets_cancellation());
         last.filter(|entry| entry.fact != Fact::Cancellation { ends: None })
+    }
+
+    /// The date of a cancellation that does not follow the paid time.
+    pub(crate) fn cancellation_date(&self) -> Option<Timestamp> {
+        if let Fact::Cancellation { ends } = self.cancellation()?.fact { ends } else { None }
+    }
+
+    /// Like [`Ledger::cancellation_date`], if that stops credit. API version 1 promises that the paid date stays instead.
+    pub(crate) fn credit_stops_at(&self) -> Option<Timestamp> {
+        let is_stated = self.cancellation()?.origin == Origin::Stated;
+        self.cancellation_date().filter(|_| is_stated && !self.lacks_timeline())
     }
 
     pub(crate) fn cancels_at_period_end(&self) -> bool {
@@ -187,37 +231,31 @@ impl Ledger {
         self.entries.iter().rposition(|entry| entry.fact.replaces_payments()).unwrap_or(0)
     }
 
-    /// Removes what one log entry has recorded. The time that was spent in a pause stays compensated.
-    pub(crate) fn remove_change(&mut self, change: LogIndex, now: Timestamp) {
-        self.restore_renewals(change);
-        for hold in self.holds().into_iter().filter(|it| it.id.name == HoldName::Pause && it.starts < now) {
-            if let Some(entry) = self.entries.get_mut(hold.position).filter(|it| it.index == change) {
-                // Its own reference keeps it from replacing an earlier pause.
-                let id = HoldId { reference: Some(format!("undone-{change}")), ..hold.id };
-                entry.fact = Fact::Hold { id, starts: hold.starts, until: hold.until.min(End::At(now)) };
-                entry.origin = Origin::Derived;
-            }
-        }
-        self.entries.retain(|entry| entry.index != change || entry.origin == Origin::Derived);
-    }
-
     /// Encodes the entries compactly, because ledgers are most of a license's memory.
     pub(crate) fn pack(mut self) -> Box<[u8]> {
         self.recode(|value, previous| value.wrapping_sub(std::mem::replace(previous, value)));
         let terms = Vec::from_iter(self.periods().map(|period| period.terms));
+        let assumed = Vec::from_iter(self.entries.iter().map(|entry| &entry.assumed_plan));
         let packed = match terms.iter().all(|terms| **terms == PeriodTerms::default()) {
+            _ if assumed.iter().any(|plan| plan.is_some()) => {
+                postcard::to_vec(&(&self.entries, terms, assumed))
+            }
             true => postcard::to_vec(&self.entries),
             false => postcard::to_vec(&(&self.entries, terms)),
         };
         packed.unwrap_or_default().as_slice().into()
     }
 
-    pub(crate) fn unpack(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn unpack(bytes: &[u8], level: LedgerLevel) -> Option<Self> {
         let (entries, rest) = postcard::take_from_bytes(bytes).ok()?;
-        let mut ledger = Ledger { entries };
+        let mut ledger = Ledger { entries, level };
         if !rest.is_empty() {
-            let mut stored = postcard::from_bytes::<Vec<PeriodTerms>>(rest).ok()?.into_iter();
+            let (stored, rest) = postcard::take_from_bytes::<Vec<PeriodTerms>>(rest).ok()?;
+            let assumed: Vec<_> =
+                if rest.is_empty() { Vec::new() } else { postcard::from_bytes(rest).ok()? };
+            let (mut stored, mut assumed) = (stored.into_iter(), assumed.into_iter());
             for entry in &mut ledger.entries {
+                entry.assumed_plan = assumed.next().flatten();
                 if let Fact::Period { terms, .. } = &mut entry.fact {
                     *terms = stored.next()?;
                 }

@@ -9,7 +9,10 @@ impl Ledger {
     /// Acts on the last entry, if that is a refund. A refunded period shortens nothing, because the renewal may have paid for the same
     /// time again.
     pub(crate) fn take_refund_from_renewals(&mut self) {
-        let Some(refund) = self.entries.last().cloned() else { return };
+        let Some(refund) = self.entries.last().filter(|it| it.fact.refund_reference().is_some()).cloned()
+        else {
+            return;
+        };
         let is_its_credit = |fact: &Fact| {
             matches!(fact, Fact::Credit { .. }) && fact.payment_reference() == refund.fact.refund_reference()
         };
@@ -23,10 +26,8 @@ impl Ledger {
             {
                 let millis = millis.min(end.millis_since(renewal.recorded));
                 *end = Timestamp::from_millis(end.as_millis() - millis);
-                self.entries.push(Entry {
-                    fact: Fact::RenewalShortened { renewal: renewal.index, millis },
-                    ..refund
-                });
+                let fact = Fact::RenewalShortened { renewal: renewal.index, millis };
+                self.entries.push(Entry { fact, ..refund.clone() });
             }
         }
     }
@@ -64,9 +65,7 @@ impl Ledger {
     /// The paid time that was left just before a renewal, without all that has been refunded by now.
     fn unused_before(&self, renewal: &Entry) -> u64 {
         let counts = |it: &&Entry| it.index < renewal.index || it.fact.refund_reference().is_some();
-        Ledger { entries: self.entries.iter().filter(counts).cloned().collect() }
-            .status(renewal.recorded)
-            .unused_millis
+        self.with_entries(self.entries.iter().filter(counts).cloned()).status(renewal.recorded).unused_millis
     }
 
     fn renewal_end(&mut self, renewal: LogIndex) -> Option<&mut Timestamp> {

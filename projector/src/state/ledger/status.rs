@@ -1,15 +1,10 @@
 //! Derives a license's end date and service status from its ledger.
 
 use super::{Fact, Hold, Ledger};
-use events::time::{DAY_MILLIS, Timestamp};
+use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName};
-use std::collections::{BTreeMap, BTreeSet};
+use projector_ledger::{Account, NEVER, Source, Timeline};
 use std::ops::Range;
-
-/// Service continues through a gap of this length between two periods, because many shops end a period on the day or
-/// the second before the next one starts.
-pub(super) const BRIDGED_MILLIS: u64 = DAY_MILLIS;
-const NEVER: u64 = u64::MAX;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LedgerStatus {
@@ -42,14 +37,6 @@ pub(super) struct Coverage {
     pub unpaused_millis: u64,
 }
 
-/// A time in which the credit stays, or changes at a constant rate.
-pub(super) struct Span {
-    pub time: Range<u64>,
-    pub is_paused: bool,
-    /// At its end.
-    pub credit_millis: u64,
-}
-
 impl LedgerStatus {
     pub(crate) fn service_ends(&self) -> Option<End> {
         self.grace_until.map(End::At).or(self.ends)
@@ -62,8 +49,7 @@ impl LedgerStatus {
 
 impl Ledger {
     pub(crate) fn status(&self, now: Timestamp) -> LedgerStatus {
-        let past = self.coverage(now.as_millis());
-        let all = self.coverage(NEVER);
+        let [past, all] = self.coverages(now);
         let (begun, later) =
             all.stretches.split_at(all.stretches.partition_point(|it| it.start <= now.as_millis()));
         let paid_until = begun.last().map(|stretch| match stretch.end {
@@ -78,12 +64,8 @@ impl Ledger {
 
         let mut holds: Vec<_> = self.open_holds(now).collect();
         let hold_changes = holds.iter().flat_map(|hold| [Some(hold.starts), hold.until.time()]);
-        let changes = hold_changes.chain([
-            ends.and_then(End::time),
-            next_stretch,
-            cancelled_at,
-            self.next_plan_change(now),
-        ]);
+        let plan_change = if self.lacks_timeline() { self.next_plan_change(now) } else { None };
+        let changes = hold_changes.chain([ends.and_then(End::time), next_stretch, cancelled_at, plan_change]);
         let next_change = changes.flatten().filter(|time| *time > now).min();
         holds.retain(|hold| hold.is_active(now));
         holds.sort_by_key(|hold| hold.id.name);
@@ -110,8 +92,13 @@ impl Ledger {
         (paid != NEVER).then(|| Timestamp::from_millis(paid).max(entry.recorded))
     }
 
+    /// Ascending, and separated by unpaid time.
+    pub(crate) fn paid_stretches(&self) -> Vec<Range<u64>> {
+        self.coverage(NEVER).stretches
+    }
+
     /// The times in which pauses save paid time. Ascending, and without overlaps.
-    pub(super) fn pauses(&self) -> Vec<Range<u64>> {
+    pub(crate) fn pauses(&self) -> Vec<Range<u64>> {
         let first = self.first_effective();
         let mut pauses = Vec::new();
         let mut renewed = Vec::new();
@@ -135,117 +122,64 @@ impl Ledger {
         })
     }
 
+    /// The paid time up to `stop`.
     pub(super) fn coverage(&self, stop: u64) -> Coverage {
-        self.walk(stop, &mut drop)
+        if self.lacks_timeline() {
+            return self.walk(stop, &mut drop);
+        }
+        self.coverage_in(&self.paid_time(Timestamp::ZERO), stop)
     }
 
-    /// Walks through time up to `stop`.
-    pub(super) fn walk(&self, stop: u64, visit: &mut dyn FnMut(Span)) -> Coverage {
-        let first = self.first_effective();
-        let refunded: BTreeSet<_> = self.facts().filter_map(Fact::refund_reference).collect();
-        let mut coverage = Coverage::default();
-        let mut start = 0;
-        let mut periods = Vec::new();
-        let mut credits = BTreeMap::<u64, u64>::new();
-        let mut repaid = None;
-        let mut renewals = BTreeSet::new();
-        for entry in self.entries.iter().skip(first) {
-            match entry.fact {
-                _ if entry.fact.payment_reference().is_some_and(|it| refunded.contains(it)) => {}
-                Fact::Period { starts, until, .. } => periods.push(starts.as_millis()..millis(until)),
-                Fact::EndSet { until } => periods.push(0..millis(until)),
-                Fact::Repaid { ends } => repaid = Some(0..ends.as_millis().min(stop)),
-                Fact::Renewal { .. } if self.is_paid_renewal(entry) => {
-                    renewals.insert(entry.recorded.as_millis());
-                    credits.insert(entry.recorded.as_millis(), 0);
-                }
-                Fact::Credit { millis, .. } => {
-                    let sum = credits.entry(entry.recorded.as_millis()).or_default();
-                    *sum = sum.saturating_add(millis);
-                }
-                Fact::Balance { credit_millis, paid_until } => {
-                    renewals.clear();
-                    start = entry.recorded.as_millis();
-                    coverage.credit_millis = credit_millis;
-                    coverage.stretches.extend(paid_until.map(|end| 0..end.as_millis()));
-                }
-                Fact::Refund { .. }
-                | Fact::Renewal { .. }
-                | Fact::RenewalShortened { .. }
-                | Fact::Hold { .. }
-                | Fact::Lift { .. }
-                | Fact::HoldShortened { .. }
-                | Fact::Cancellation { .. }
-                | Fact::CancellationAtPeriodEnd
-                | Fact::SavedTime { .. } => {}
-            }
+    /// The paid time up to `now`, and all of it.
+    fn coverages(&self, now: Timestamp) -> [Coverage; 2] {
+        let stops = [now.as_millis(), NEVER];
+        if self.lacks_timeline() {
+            return stops.map(|stop| self.coverage(stop));
         }
-        let periods = union(periods, BRIDGED_MILLIS);
-        let pauses = self.pauses();
+        let timeline = self.paid_time(now);
+        stops.map(|stop| self.coverage_in(&timeline, stop))
+    }
 
-        let edges = periods.iter().chain(&pauses).flat_map(|range| [range.start, range.end]);
-        let edges: BTreeSet<_> = edges.chain(credits.keys().copied()).chain([stop]).collect();
-        for &end in edges.range(start.min(stop)..=stop) {
-            let is_paused = covers(&pauses, start);
-            coverage.advance(start..end, covers(&periods, start), is_paused);
-            visit(Span { time: start..end, is_paused, credit_millis: coverage.credit_millis });
-            if renewals.contains(&end) {
-                coverage.credit_millis = 0;
+    /// The timeline without plans.
+    fn paid_time(&self, now: Timestamp) -> Timeline<()> {
+        self.account(now, Account::new(()), |_| None).timeline()
+    }
+
+    fn coverage_in(&self, timeline: &Timeline<()>, stop: u64) -> Coverage {
+        let mut coverage = Coverage { credit_millis: timeline.credit_millis(stop), ..Coverage::default() };
+        // The time of merged and repaid entries is shown as past service, but is no payment that a pause could save.
+        let served = self.facts().skip(self.first_effective()).filter_map(|fact| match *fact {
+            Fact::Balance { paid_until, .. } => paid_until,
+            Fact::Repaid { ends } => Some(ends),
+            _ => None,
+        });
+        coverage.stretches.extend(served.max().map(|end| 0..end.as_millis().min(stop)));
+        for segment in
+            timeline.since(0).iter().filter(|it| it.source != Source::Unpaid && it.time.start < stop)
+        {
+            let time = segment.time.start..segment.time.end.min(stop);
+            if segment.source.is_served() {
+                coverage.unpaused_millis += time.end - time.start;
             }
-            coverage.credit_millis = coverage.credit_millis.saturating_add(credits.remove(&end).unwrap_or(0));
-            start = end;
-        }
-        // That time is shown as past service, but is no payment that a pause could save.
-        if let Some(served) = repaid {
-            coverage.stretches.push(served);
-            coverage.stretches = union(coverage.stretches, 0);
+            extend(&mut coverage.stretches, time, 0);
         }
         coverage
     }
 }
 
-impl Coverage {
-    fn advance(&mut self, time: Range<u64>, has_period: bool, is_paused: bool) {
-        let length = time.end.saturating_sub(time.start);
-        let paid = match (has_period, is_paused) {
-            (true, false) => length,
-            (true, true) => {
-                self.credit_millis = self.credit_millis.saturating_add(length);
-                length
-            }
-            (false, true) if self.credit_millis > 0 => length,
-            (false, _) => {
-                let used = length.min(self.credit_millis);
-                self.credit_millis -= used;
-                used
-            }
-        };
-        if !is_paused {
-            self.unpaused_millis += paid;
-        }
-        extend(&mut self.stretches, time.start..time.start + paid, 0);
-    }
-}
-
-fn millis(end: End) -> u64 {
+pub(super) fn millis(end: End) -> u64 {
     end.time().map_or(NEVER, Timestamp::as_millis)
 }
 
-fn covers(ascending: &[Range<u64>], time: u64) -> bool {
-    ascending
-        .get(ascending.partition_point(|range| range.end <= time))
-        .is_some_and(|range| range.contains(&time))
-}
-
 /// Joins ranges that are at most `gap` apart.
-fn union(mut ranges: Vec<Range<u64>>, gap: u64) -> Vec<Range<u64>> {
+pub(super) fn union(mut ranges: Vec<Range<u64>>, gap: u64) -> Vec<Range<u64>> {
     ranges.sort_by_key(|range| range.start);
     let mut joined = Vec::new();
     ranges.into_iter().for_each(|range| extend(&mut joined, range, gap));
     joined
 }
 
-fn extend(ascending: &mut Vec<Range<u64>>, next: Range<u64>, gap: u64) {
+pub(super) fn extend(ascending: &mut Vec<Range<u64>>, next: Range<u64>, gap: u64) {
     match ascending.last_mut() {
         _ if next.is_empty() => {}
         Some(last) if next.start <= last.end.saturating_add(gap) => last.end = last.end.max(next.end),

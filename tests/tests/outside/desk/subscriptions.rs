@@ -376,19 +376,15 @@ impl Subscriptions {
         desk.find("hotel adler");
         says(&desk.press("Apply", &renew(&day)), "28 changed");
         for at in rooms {
-            // This room keeps the credit of its cards.
-            let credit = if at == terminal.at { 20 * HOUR_SECONDS } else { 0 };
             assert_eq!(
                 self.calls.license(at).await.expires.millis_since(begin) / 1_000,
-                DAY_MILLIS / 1_000 - 1 + credit
+                DAY_MILLIS / 1_000 - 1
             );
         }
         assert_eq!(desk.download("Statuses as CSV").matches(",active,").count(), 28);
         terminal.plays_for(72).await;
 
         desk.press("Void the order", &[REASON]);
-        // One room pays for the time before the renewal with its credit.
-        desk.press("Apply the change", &[("number", "1")]);
         assert_eq!(
             desk.download("Statuses as CSV").matches(",active,").count(),
             28,

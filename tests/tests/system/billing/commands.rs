@@ -30,9 +30,11 @@ async fn durations_and_codes_extend_a_license_and_a_repeated_payment_adds_nothin
     business.json("code issue --count 1 --top-up --plan sports --for 10d --order card --out card.csv");
     let codes = business.json("code list --order card").to_string();
     let code = codes.split('"').find(|text| text.starts_with("lic_")).unwrap();
-    assert_eq!(status("pay", &format!("--code {code}")), 1, "the code is for another plan");
-    assert_eq!(business.json("code list --order card").to_string(), codes);
-    assert_eq!(days(change("pay", &format!("--code {code} --yes"))), 75);
+    let paid = change("pay", &format!("--code {code}"));
+    assert!(
+        paid["timeline"].as_array().unwrap().iter().any(|it| it["why"] == "credit" && it["plan"] == "sports")
+    );
+    assert_eq!(days(paid), 75);
     assert_eq!(change("set", "--plan sports")["plan"], "sports");
     assert_eq!(change("set", "--add-on films")["add_ons"], json!(["films"]));
     assert_eq!(change("set", "--add-on news")["add_ons"], json!(["films", "news"]));

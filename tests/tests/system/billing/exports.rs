@@ -39,7 +39,7 @@ async fn real_layouts_import_once_with_the_documented_commands() {
             assert_eq!(output.code, 0, "{file}: {}{}", output.stdout, output.stderr);
             assert_eq!(serde_json::from_str::<Value>(&output.stdout).unwrap()[0]["duplicate"], is_repeated);
             assert_eq!(output.stderr.contains("Customer Name"), file == "stripe.csv");
-            assert!(output.stderr.contains("--grace"));
+            assert!(!output.stderr.contains("--grace"), "new plans have a grace period");
         }
         let licenses = business.licenses_of(customer).await;
         assert_eq!(licenses.as_array().unwrap().len(), 1, "{file}");

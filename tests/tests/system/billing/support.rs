@@ -129,10 +129,8 @@ async fn the_holds_of_an_import_take_no_service_away_and_belong_to_its_shop() {
     assert_eq!(business.json("bulk-change list")[0]["impact"]["count"], 0);
     assert_eq!(state().await, json!(["basic", "on_hold", true]));
 
-    for flag in ["--dry-run", ""] {
-        assert_eq!(import("two", &export("basic", "1"), flag), 4);
-    }
-    assert_eq!(import("one", &export("basic", "1"), ""), 0);
+    // The shop's token was replaced under another name.
+    assert_eq!(import("two", &export("basic", "1"), ""), 0);
     assert_eq!(state().await, json!(["basic", "active", true]));
 
     // An old export neither holds a license that has run out since, nor lets it play.

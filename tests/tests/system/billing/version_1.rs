@@ -42,7 +42,7 @@ async fn commands_keep_what_they_do_not_name_or_say_what_they_take() {
     business.terminal_says(json!({ "entitlements": ["tv", "kids"] })).await;
 
     change("hold % pause --from 2039-03-01 --until 2039-04-01");
-    warns(change("hold % pause --until 10d"), &["2039-03-01"]);
+    assert_eq!(change("hold % pause --until 10d")["license"]["holds"].as_array().unwrap().len(), 2);
     change("hold % fraud");
     assert_eq!(business.decline(&line("resume %")).0, Some(1));
     warns(change("resume %"), &["pause", "fraud"]);
@@ -69,12 +69,13 @@ async fn commands_keep_what_they_do_not_name_or_say_what_they_take() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn codes_get_the_lease_of_the_catalog_and_a_misspelled_plan_is_questioned() {
+async fn codes_get_the_lease_of_the_catalog_and_a_misspelled_plan_is_refused() {
     let mut business = Business::start(&tests::programs().agent).await;
     let typo = "code issue --count 1 --plan sprots --out typo.csv";
     assert_eq!(business.decline(typo).0, Some(1));
-    let issued = business.run(typo);
-    assert!(issued.code == 0 && issued.stderr.contains("`sports`"), "{}", issued.stderr);
+    let refused = business.run(typo);
+    assert!(refused.code == 4 && refused.stderr.contains("`sports`"), "{}", refused.stderr);
+    assert!(!business.staged.dir.path().join("typo.csv").exists());
 
     assert_ne!(business.run("plan set sports --entitlement tv --grace 31d --reason new").code, 0);
     business.json("plan set sports --entitlement tv --lease 5h --reason new");

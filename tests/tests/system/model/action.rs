@@ -241,7 +241,7 @@ impl Action {
             Command(_) => Command(pick(chance, &["challenge", "rekey", "notify", "throttle"])),
             Restrict(_) => Restrict(delay),
             Chore(_) => Chore(chance.index(super::chores::CHORES)),
-            StartAtLevel(_) => StartAtLevel(pick(chance, &[12, 13, 14])),
+            StartAtLevel(_) => StartAtLevel(pick(chance, &[12, 13, 14, 15])),
             // A lease lasts 3 days, and ledger entries are merged after 400.
             Wait(_) => Wait(pick(chance, &[1, 2, 4, 4, 12, 12, 35, if days == 2 { 410 } else { 1 }])),
             Offline { .. } => Offline { minutes: pick(chance, &[2, 10]) },

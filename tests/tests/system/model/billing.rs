@@ -6,7 +6,7 @@ use super::action::{Days, Review};
 use super::client::{ADMINISTER, LICENSE, LICENSE_BY_STAFF, Role, SELL};
 use super::customer::{DAY, LastChange, MINUTE, NEVER};
 use super::laws::Law;
-use super::license::{License, PaymentKind};
+use super::license::{Hold as LicenseHold, License, PaymentKind};
 use super::manual::*;
 use super::office::{Cluster, Model, items, pending_change, text};
 use super::outcome::{Outcome, Stop, require};
@@ -31,9 +31,13 @@ impl<C: Cluster> Model<C> {
             PayMany(size) => self.pay_many(size, now),
             SuspendMany(size, review) => self.suspend_many(size, review, now),
             Undo => {
-                let LastChange { version, index, before, .. } =
+                let LastChange { version, index, mut before, .. } =
                     self.books.customers[self.customer].undo.clone().ok_or(Stop::Skipped(NO_CHANGE))?;
                 self.change(version, "undo", json!({ "change": index }))?;
+                let undone = self.license()?;
+                before
+                    .interruptions
+                    .extend(undone.interruption(now).filter(|_| undone.cancels_at != before.cancels_at));
                 self.store(self.customer, before);
                 Ok(())
             }
@@ -163,10 +167,15 @@ impl<C: Cluster> Model<C> {
                 } else {
                     now + 3 * DAY..now + 9 * DAY
                 };
-                license.lift(now, |hold| {
-                    hold.name == "pause" && hold.index.is_none() && hold.may_be_lifted_by(caller)
-                });
-                license.hold("pause", Some(caller), time.clone());
+                let replaces_any = !license.has_timeline;
+                let is_replaced = |hold: &LicenseHold| {
+                    let overlaps = hold.time.start < time.end && time.start < hold.time.end;
+                    hold.name == "pause"
+                        && hold.index.is_none()
+                        && hold.may_be_lifted_by(caller)
+                        && (overlaps || replaces_any)
+                };
+                license.pause(now, LicenseHold::new("pause", Some(caller), time.clone()), is_replaced);
                 if let Pause(V1, _) = action {
                     return self.change(V1, "pause", json!({ "until": time.end })).map(|_| None);
                 }
@@ -204,7 +213,8 @@ impl<C: Cluster> Model<C> {
                     && (license.service_ends(now) > now || license.resumes_at(now).is_some());
                 if version == V2 || shortens {
                     let shortens_pause = version == V1 && license.service_ends(now) > now;
-                    license.cancels_at = Some(ends);
+                    license.cancel(now, Some(ends));
+                    license.is_canceled_in_ledger = version == V2;
                     license.lift(ends, |hold| shortens_pause && hold.is_v1_pause());
                 }
                 self.change(
@@ -214,13 +224,13 @@ impl<C: Cluster> Model<C> {
                 )
             }
             WithdrawCancellation => {
-                license.cancels_at = None;
+                license.cancel(now, None);
                 self.change(V2, "cancellation/withdraw", json!({}))
             }
             ChangePlan(version, days) => {
-                let has_sports = !license.has_sports_at(now);
-                license.choices.retain(|(at, _)| *at <= now);
-                license.choices.push((now + days * DAY, has_sports));
+                let has_sports = license.name_other_plan();
+                license.choices.retain(|at| *at <= now);
+                license.choices.push(now + days * DAY);
                 let (name, entitlements) = self.books.plan(has_sports);
                 let mut body = match version {
                     V1 => {
@@ -285,7 +295,12 @@ impl<C: Cluster> Model<C> {
         edited.plans_have_news = with_news;
         edited.has_catalog = true;
         for (name, entitlements) in [false, true].map(|has_sports| edited.plan(has_sports)) {
-            self.write(SELL, "/v2/plans", json!({ "name": name, "entitlements": entitlements }))?;
+            let grace = self.books.has_timeline().then_some(self.books.grace / 1_000);
+            self.write(
+                SELL,
+                "/v2/plans",
+                json!({ "name": name, "entitlements": entitlements, "grace_seconds": grace }),
+            )?;
         }
         self.books = edited;
         Ok(())
@@ -302,6 +317,7 @@ impl<C: Cluster> Model<C> {
             name,
             order: Some(self.name("subscription")),
             is_attached: device.is_some(),
+            has_timeline: self.books.has_timeline(),
             ..License::default()
         };
         self.store(self.customer, license.clone());
@@ -359,8 +375,16 @@ impl<C: Cluster> Model<C> {
         let rows = licenses.iter().map(
             |(_, it)| json!({ "license": it.id, "reference": reference, "starts": now, "until": until }),
         );
-        self.write(LICENSE, "/v2/payments", json!({ "payments": Value::from_iter(rows) }))?;
-        for (at, mut license) in licenses {
+        let done = self.write(LICENSE, "/v2/payments", json!({ "payments": Value::from_iter(rows) }))?;
+        for (row, (at, mut license)) in licenses.into_iter().enumerate() {
+            let refused = &done["rows"][row]["refused"];
+            if !refused.is_null() {
+                let is_useless = license.paid_until(now) >= until || license.cancels_at.is_some();
+                Law::ResponsesAreTrue.check(is_useless && self.caller(LICENSE) != Role::Shop, || {
+                    format!("a row is refused without cause: {refused}")
+                })?;
+                continue;
+            }
             license.add_period(PaymentKind::Recurring, Some(reference.clone()), now, now..until);
             self.store(at, license);
         }

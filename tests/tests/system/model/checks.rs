@@ -99,6 +99,7 @@ impl World<'_> {
         let grant = session.as_ref().and_then(|session| session.as_ref().ok());
         let served = outlook::Service::of(grant.map(|grant| &grant.entitlements));
         let owed = outlook::Service::of(self.books.entitlements(terminal, now));
+        let permitted = outlook::Service::of(self.books.permitted(terminal, now));
         let screen = self.cluster.fleet.screen(terminal);
         let detail = self.get(&self.device_path(terminal, ""));
         let owner = self.cluster.terminals[&terminal].copy_of.unwrap_or(terminal);
@@ -116,10 +117,10 @@ impl World<'_> {
         let original = self.cluster.terminals[&terminal].copy_of;
         let is_undecided = self.books.devices[original.unwrap_or(terminal)].dispute == Dispute::Open;
         if let Some(original) = original.filter(|_| is_undecided) {
-            let of_device = outlook::Service::of(self.books.entitlements(original, now));
+            let of_device = outlook::Service::of(self.books.permitted(original, now));
             return Law::NothingElsePlays.check(of_device.includes(&served), evidence);
         }
-        laws::exactly_what_is_owed_plays(&owed, &served, evidence)?;
+        laws::what_is_owed_plays(&owed, &permitted, &served, evidence)?;
         Law::PaidServiceStays.check(owed.0.is_none() || request.is_ok(), evidence)?;
         Law::NothingElsePlays.check(owed.0.is_some() || request.is_err(), evidence)?;
         if owed.0.is_some() && screen.is_some_and(|screen| screen.play && !screen.ask_code) {

@@ -31,6 +31,8 @@ const EXEMPT: &[&str] = &[
     // `rollbacks.rs` has these.
     "ChangesRepeated",
     "LostImportsAllowed",
+    // `paid_time` has this.
+    "OwnPlanTopUpsIssued",
     // It needs a NATS server.
     "ConnectionsLeaked",
     // It needs an identity provider.
@@ -74,6 +76,7 @@ const TOURS: &[&[Action]] = &[
         Subscribe(30), ShareToken, CloneTerminal { owner_reboots: true, review: Revert }, StopCopies,
         CloneTerminal { owner_reboots: true, review: Reject }, ResetCopies,
     ],
+    &[Buy(30), SellTerminal],
     &[Import(2), Flood { zombies: 2, is_long: true }],
     &[Import(CUSTOMERS), SuspendMany(CUSTOMERS, Reject), SuspendMany(CUSTOMERS, Revert), SuspendMany(50, Keep)],
 ];

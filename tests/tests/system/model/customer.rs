@@ -128,26 +128,45 @@ impl Books {
         of_license.chain(self.devices.get(terminal).map(|device| device.restricted_until))
     }
 
-    /// What a terminal may play, if anything.
+    /// What a terminal must play at least, if anything.
     pub fn entitlements(&self, terminal: usize, now: u64) -> Option<BTreeSet<&'static str>> {
-        let license =
-            self.license_on(terminal).filter(|it| it.plays(now) && self.devices[terminal].is_free(now))?;
-        Some(self.entitlements_of(license, now))
+        Some(self.entitlements_of(self.playing_license(terminal, now)?, now))
     }
 
+    /// What it may play at most.
+    pub fn permitted(&self, terminal: usize, now: u64) -> Option<BTreeSet<&'static str>> {
+        let license = self.playing_license(terminal, now)?;
+        let all = self.named_plans(license).into_iter().flatten();
+        Some(all.chain(license.has_add_on_at(now).then_some("kids")).collect())
+    }
+
+    fn playing_license(&self, terminal: usize, now: u64) -> Option<&License> {
+        self.license_on(terminal).filter(|it| it.plays(now) && self.devices[terminal].is_free(now))
+    }
+
+    /// Those that all of its plans have.
     pub fn entitlements_of(&self, license: &License, now: u64) -> BTreeSet<&'static str> {
-        let has_sports = license.has_sports_at(now);
-        let [sold, present] = [license.has_sports, has_sports].map(|it| self.plan(it).1);
-        // Only an explicit plan change ends a special order.
-        let special =
-            license.special_order.as_ref().filter(|_| license.choices.iter().all(|(at, _)| *at > now));
-        let mut entitlements = match special {
-            Some(special) if sold == present => special.clone(),
-            Some(special) => &present | &(special - &sold),
-            None => present,
-        };
-        entitlements.extend(license.has_add_on_at(now).then_some("kids"));
-        entitlements
+        let mut all = self.named_plans(license).into_iter().reduce(|one, other| &one & &other).unwrap();
+        // Only an explicit plan change ends the extra entitlement of a special order.
+        let is_special = license.special_order.as_ref().is_some_and(|all| all.contains("kids"));
+        all.extend(
+            (license.has_add_on_at(now) || is_special && license.choices.is_empty()).then_some("kids"),
+        );
+        all
+    }
+
+    fn named_plans(&self, license: &License) -> Vec<BTreeSet<&'static str>> {
+        let special = license.special_order.clone();
+        match license.is_mixed {
+            true => {
+                [false, true].map(|has_sports| self.plan(has_sports).1).into_iter().chain(special).collect()
+            }
+            false => vec![special.unwrap_or_else(|| self.plan(license.has_sports).1)],
+        }
+    }
+
+    pub fn has_timeline(&self) -> bool {
+        self.level >= 16
     }
 }
 
@@ -160,7 +179,7 @@ impl Device {
 impl LastChange {
     /// Whether a plan change has started since, a suspension has ended with its license, or the history has expired.
     pub fn is_overtaken(&self, license: &License, books: &Books, now: u64) -> bool {
-        license.choices.iter().any(|(starts, _)| (self.at + 1..=now).contains(starts))
+        license.choices.iter().any(|starts| (self.at + 1..=now).contains(starts))
             || license.has_hold("suspension", now) && license.service_ends(now) == now
             || self.index <= books.expired_through
     }

@@ -12,6 +12,7 @@ use super::outcome::{Outcome, Stop, require, was_taken};
 use super::world::World;
 use events::identity::hardware_key::SoftwareKey;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 impl World<'_> {
     pub fn assist(&mut self, action: Action) -> Outcome {
@@ -157,15 +158,21 @@ impl World<'_> {
         self.settle(&[new])?;
         let now = self.cluster.now();
         let code = self.code(0);
+        let plan = self.get(&format!("/v1/licenses/{}", old.id))["plan"].take();
+        let has_sports = plan["name"] == "sports";
+        let has = |name: &&str| items(&plan["entitlements"]).any(|it| it == name);
+        let entitlements =
+            BTreeSet::from_iter(["tv", "basic", "sports", "news", "kids"].into_iter().filter(has));
         self.change(V1, "convert-to-code", json!({ "code": code }))?;
-        Law::NothingElsePlays.check(!old.changes_within_paid_time(now), || {
+        Law::NothingElsePlays.check(!old.loses_add_on_within_paid_time(now), || {
             "the code has one plan for time that had two".into()
         })?;
         let mut license = License {
             id: self.code_id(&code),
             is_prepaid: true,
-            has_sports: old.has_sports_at(now),
-            special_order: Some(self.books.entitlements_of(&old, now)).filter(|all| all.contains("kids")),
+            has_sports,
+            has_timeline: self.books.has_timeline(),
+            special_order: Some(entitlements).filter(|all| *all != self.books.plan(has_sports).1),
             ..License::default()
         };
         let at = self.enter_code(new, &code)?;
@@ -174,7 +181,7 @@ impl World<'_> {
         resumed.lift(now, |_| true);
         let [least, most] = [&old, &resumed].map(|it| NEVER.min(at + it.unused(now)));
         let ends = self.get(&format!("/v1/licenses/{}", license.id))["expires"].as_u64().unwrap_or_default();
-        license.add_period(PaymentKind::FirstCode, None, at, at..ends.min(most).max(least));
+        license.add_first_code(None, at, ends.min(most).max(least));
         self.attach(new, License { code: Some(code), ..license });
         Ok(())
     }
@@ -184,11 +191,14 @@ impl World<'_> {
         let has_sports = self.customer == 1;
         let (code, id) = self.sell(days, has_sports, is_top_up)?;
         let old = self.books.license_on(terminal).cloned();
+        let old_plan =
+            old.as_ref().map(|old| self.get(&format!("/v1/licenses/{}", old.id))["plan"]["name"].take());
+        let has_same_plan = old_plan.is_some_and(|name| name == self.books.plan(has_sports).0);
         let keeps_device = |old: &License, at| old.service_ends(at) > at || old.resumes_at(at).is_some();
         let at = self.enter_code(terminal, &code)?;
-        let stays_unused = old
-            .as_ref()
-            .is_some_and(|old| if is_top_up { old.ends(at) == NEVER } else { keeps_device(old, at) });
+        let stays_unused = old.as_ref().is_some_and(|old| {
+            if is_top_up && !old.blocks_cards(at) { old.ends(at) == NEVER } else { keeps_device(old, at) }
+        });
         let fate =
             self.get(&format!("/v1/sales?reference={}", self.name("order")))["codes"][0]["fate"].take();
         let result =
@@ -200,7 +210,8 @@ impl World<'_> {
         let reference = self.books.has_ledgers().then_some(id.clone());
         let is_extended = |old: &License| {
             is_top_up
-                && (keeps_device(old, at) || old.cancels_at.is_none() && old.has_sports_at(at) == has_sports)
+                && !old.blocks_cards(at)
+                && (keeps_device(old, at) || old.cancels_at.is_none() && has_same_plan)
         };
         if let Some(mut license) = old.filter(is_extended) {
             license.restart(at);
@@ -210,15 +221,11 @@ impl World<'_> {
             let order = Some(self.name("order"));
             let mut license =
                 License { id, order, code: Some(code), is_prepaid: true, has_sports, ..License::default() };
+            license.has_timeline = self.books.has_timeline();
             if is_top_up {
                 license.add_credit(PaymentKind::FirstCode, reference, at, days * DAY);
             } else {
-                license.add_period(
-                    PaymentKind::FirstCode,
-                    reference,
-                    at,
-                    at..if days == 0 { NEVER } else { at + days * DAY },
-                );
+                license.add_first_code(reference, at, if days == 0 { NEVER } else { at + days * DAY });
             }
             self.attach(terminal, license);
         }

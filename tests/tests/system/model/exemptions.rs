@@ -17,14 +17,14 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
     let is_paused = license.has_hold("pause", now);
     let was_paused = license.holds.iter().any(|hold| hold.name == "pause");
     let is_paid_later = license.paid_again_at(now).is_some();
-    let names_plans = license.invoices.iter().any(|it| it.has_sports.is_some());
+    let names_plans = license.names_plans;
     let mut changes = books.customers.iter().flat_map(|it| &it.undo).filter(|it| it.before.id == license.id);
     let undoes_restart = changes.any(|it| it.before.has_hold("pause", it.at) && it.before.service_ends(it.at) == it.at);
     match action {
         // Wrong results that level 15 corrects.
         Renew(_) | RenewUntil(_) if is_paused || is_paid_later || was_paused && names_plans => 15,
         Renew(_) | RenewUntil(_) if license.payments.iter().any(|it| it.credit > 0) => 15,
-        Renew(_) | RenewUntil(_) if license.invoices.iter().any(|it| it.has_sports.is_some() && it.period.start > now) => 15,
+        Renew(_) | RenewUntil(_) if names_plans && license.invoices.iter().any(|it| it.period.start > now) => 15,
         RenewUntil(days) if now + days * DAY < license.paid_until(now) && license.cancels_at.is_some() => 15,
         Renew(_) if license.paid_until(now) == NEVER => 15,
         // What follows a void depends on it, so no case is safe.
@@ -34,7 +34,7 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
         GiveAddOn(_) | ToggleAddOn | PayOtherPlan { .. } if license.special_order.is_some() => 15,
         PayOtherPlan { .. } if was_paused => 15,
         Pause(..) | PauseLater | AddPause if names_plans => 15,
-        SellTerminal if license.changes_within_paid_time(now) => 15,
+        SellTerminal if license.may_change_within_paid_time(now) => 15,
         BuyByPlanName(_) | IssueByPlanName if !books.has_catalog => 15,
         // Repeating a suspension of level 12 made it an operator's command, which a shop may not lift.
         Suspend if license.has_hold("suspension", now) => 15,

@@ -45,14 +45,16 @@ pub enum Law {
     NoError,
 }
 
-/// Laws 1 to 3, for one moment. `owed` follows from the requests that succeeded, each counted once.
-pub fn exactly_what_is_owed_plays(
+/// Laws 1 to 3, for one moment. Both bounds follow from the requests that succeeded, each counted once. They differ only
+/// for a license with several plans.
+pub fn what_is_owed_plays(
     owed: &Service,
+    permitted: &Service,
     served: &Service,
     evidence: impl Fn() -> String,
 ) -> Outcome {
     Law::PaidServiceStays.check(served.includes(owed), &evidence)?;
-    Law::NothingElsePlays.check(owed.includes(served), &evidence)
+    Law::NothingElsePlays.check(permitted.includes(served), &evidence)
 }
 
 /// Law 1: the requests whose purpose is to take something. A new action is not one of them.
@@ -65,12 +67,6 @@ pub fn may_take(action: Action) -> bool {
             | Hold(_) | Suspend | SuspendMany(..)
             | Detach | Retire | Restrict(_) | Revoke | MarkStolen
     )
-}
-
-/// Law 1: a shop asks for a downgrade with a period for the smaller plan that starts at once. Laws 2 and 3 still say
-/// exactly what plays.
-pub fn is_downgrade(action: Action, has_larger_plan: bool) -> bool {
-    has_larger_plan && matches!(action, PayOtherPlan { at_once: true, .. })
 }
 
 /// Law 1: these move paid time. They move no date that somebody has set for a cancellation, a restriction, a plan or an add-on.

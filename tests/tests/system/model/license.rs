@@ -1,5 +1,6 @@
 //! The account of one license: what was bought, and what was asked. It follows docs/customers/licenses.md and
-//! docs/reference/ledger.md, and uses no code of the product.
+//! docs/reference/ledger.md, and uses no code of the product. It knows which plans were named, but not which one applies:
+//! the laws in `paid_time` judge that.
 
 use super::client::Role;
 use super::customer::{DAY, NEVER};
@@ -23,10 +24,20 @@ pub struct License {
     pub cancels_at: Option<u64>,
     /// That of its plan.
     pub grace: u64,
-    /// The plan of the sale.
+    /// The plan that was named last.
     pub has_sports: bool,
-    /// When each explicit plan change starts, and whether it is to `sports`.
-    pub choices: Vec<(u64, bool)>,
+    /// Whether both plans were named.
+    pub is_mixed: bool,
+    /// Whether a period has named a plan.
+    pub names_plans: bool,
+    /// When each explicit plan change starts.
+    pub choices: Vec<u64>,
+    /// Whether the cluster has feature level 16.
+    pub has_timeline: bool,
+    /// A cancellation stops credit, unless API version 1 has made it.
+    pub is_canceled_in_ledger: bool,
+    /// When earlier cancellations were in effect.
+    pub interruptions: Vec<Range<u64>>,
     /// All periods that were ever paid for.
     pub invoices: Vec<Invoice>,
     /// The entitlements of a sale that has more than its plan.
@@ -40,9 +51,7 @@ pub struct License {
 #[derive(Clone, Debug)]
 pub struct Invoice {
     pub reference: Option<String>,
-    pub recorded: u64,
     pub period: Range<u64>,
-    pub has_sports: Option<bool>,
     pub is_recurring: bool,
     pub is_refunded: bool,
 }
@@ -82,6 +91,10 @@ pub struct Hold {
 }
 
 impl Hold {
+    pub fn new(name: &'static str, owner: Option<Role>, time: Range<u64>) -> Self {
+        Hold { name, owner, time, included: Vec::new(), index: None }
+    }
+
     pub fn is_v1_pause(&self) -> bool {
         self.name == "pause" && self.owner.is_none()
     }
@@ -101,9 +114,7 @@ impl License {
         if kind != PaymentKind::Goodwill {
             self.invoices.push(Invoice {
                 reference: reference.clone(),
-                recorded: now,
                 period: period.clone(),
-                has_sports: None,
                 is_recurring: kind == PaymentKind::Recurring,
                 is_refunded: false,
             });
@@ -113,6 +124,44 @@ impl License {
 
     pub fn add_credit(&mut self, kind: PaymentKind, reference: Option<String>, now: u64, credit: u64) {
         self.payments.push(Payment { reference, recorded: now, period: 0..0, credit, kind });
+    }
+
+    /// The time of the code that creates the license.
+    pub fn add_first_code(&mut self, reference: Option<String>, now: u64, ends: u64) {
+        match self.has_timeline && ends != NEVER {
+            true => self.add_credit(PaymentKind::FirstCode, reference, now, ends - now),
+            false => self.add_period(PaymentKind::FirstCode, reference, now, now..ends),
+        }
+    }
+
+    /// Returns whether that is `sports`.
+    pub fn name_other_plan(&mut self) -> bool {
+        self.is_mixed = true;
+        self.has_sports ^= true;
+        self.has_sports
+    }
+
+    pub fn cancel(&mut self, now: u64, ends: Option<u64>) {
+        self.interruptions.extend(self.interruption(now));
+        self.cancels_at = ends;
+        self.is_canceled_in_ledger = false;
+    }
+
+    /// How long the cancellation has stopped the credit.
+    pub fn interruption(&self, now: u64) -> Option<Range<u64>> {
+        self.cancels_at.filter(|_| self.has_timeline && self.is_canceled_in_ledger).map(|starts| starts..now)
+    }
+
+    /// A customer who cancels on the last paid day keeps the days of a pause.
+    pub fn pause(&mut self, now: u64, pause: Hold, is_replaced: impl Fn(&Hold) -> bool) {
+        let before = self.last_paid(now);
+        self.lift(now, is_replaced);
+        self.holds.push(pause);
+        let is_on_last_day = |ends: &u64| *ends > now && before < ends + DAY;
+        let ends = self.cancels_at.filter(|ends| self.has_timeline && is_on_last_day(ends));
+        if ends.is_some_and(|ends| ends.max(before) < self.last_paid(now)) {
+            self.cancels_at = Some(NEVER);
+        }
     }
 
     pub fn refund(&mut self, is_meant: impl Fn(&Payment) -> bool) {
@@ -149,6 +198,8 @@ impl License {
         let mut earlier = self.clone();
         earlier.payments.retain(|it| it.recorded < at);
         earlier.renewals.retain(|it| *it < at);
+        earlier.interruptions.retain(|it| it.end <= at);
+        earlier.cancels_at = None;
         earlier.holds.iter_mut().for_each(|hold| hold.included.retain(|it| it.start < at));
         earlier
     }
@@ -188,7 +239,7 @@ impl License {
             let is_running = self.service_ends(now) > now;
             self.refund(|_| true);
             self.lift(now, |hold| is_running && hold.is_v1_pause());
-            self.cancels_at = Some(now);
+            self.cancel(now, Some(now));
         }
     }
 
@@ -201,28 +252,31 @@ impl License {
     pub fn dates(&self, now: u64) -> Vec<u64> {
         let holds = self.holds.iter().map(|hold| hold.time.clone());
         let periods = self.invoices.iter().map(|it| it.period.clone());
-        let times = holds.chain(periods).chain(self.paid_time()).chain(self.saved_sports(now));
+        let times = holds.chain(periods).chain(self.paid_time(now));
         let mut dates = Vec::from_iter(times.flat_map(|it| [it.start, it.end]));
-        dates.extend(self.cancels_at.into_iter().chain(self.choices.iter().map(|(at, _)| *at)));
+        dates.extend(self.cancels_at.into_iter().chain(self.choices.iter().copied()));
         dates.extend([self.add_on_until, self.grace_ends(now), self.grace_ends(self.last_paid(now))]);
         dates
     }
 
     /// Whether somebody has set a date at which the service, the plan or an add-on ends.
     pub fn has_set_dates(&self, now: u64) -> bool {
-        let mut dates =
-            self.choices.iter().map(|(at, _)| *at).chain(self.cancels_at).chain([self.add_on_until]);
+        let mut dates = self.choices.iter().copied().chain(self.cancels_at).chain([self.add_on_until]);
         dates.any(|date| (now..NEVER).contains(&date))
     }
 
-    pub fn changes_within_paid_time(&self, now: u64) -> bool {
-        let terms = |at| (self.has_sports_at(at), self.has_add_on_at(at));
-        self.dates(now).into_iter().any(|at| at > now && self.paid_until(at) > at && terms(at) != terms(now))
+    pub fn loses_add_on_within_paid_time(&self, now: u64) -> bool {
+        let loses = |at| self.has_add_on_at(at) != self.has_add_on_at(now);
+        self.dates(now).into_iter().any(|at| at > now && self.paid_until(at) > at && loses(at))
+    }
+
+    pub fn may_change_within_paid_time(&self, now: u64) -> bool {
+        self.is_mixed || self.loses_add_on_within_paid_time(now)
     }
 
     /// The paid time that is left.
     pub fn unused(&self, now: u64) -> u64 {
-        let paid = self.paid_time().into_iter().filter(|it| !self.is_paused_at(it.start));
+        let paid = self.paid_time(now).into_iter().filter(|it| !self.is_paused_at(it.start));
         paid.map(|it| if it.end == NEVER { NEVER } else { it.end.saturating_sub(it.start.max(now)) }).sum()
     }
 
@@ -235,11 +289,11 @@ impl License {
     pub fn restart(&mut self, now: u64) {
         let has_ended = self.service_ends(now) == now;
         self.lift(now, |hold| has_ended && (hold.name == "suspension" || hold.is_v1_pause()));
-        self.cancels_at = None;
+        self.cancel(now, None);
     }
 
     pub fn hold(&mut self, name: &'static str, owner: Option<Role>, time: Range<u64>) {
-        self.holds.push(Hold { name, owner, time, included: Vec::new(), index: None });
+        self.holds.push(Hold::new(name, owner, time));
     }
 
     pub fn lift(&mut self, now: u64, is_meant: impl Fn(&Hold) -> bool) {
@@ -257,82 +311,11 @@ impl License {
         self.open_holds(now).any(|hold| hold.name == name)
     }
 
-    pub fn has_sports_at(&self, now: u64) -> bool {
-        self.is_sports_named(now, now) || self.saved_sports(now).iter().any(|time| time.contains(&now))
-    }
-
-    /// By the periods at `at`, and by the explicit plan changes until `now`.
-    fn is_sports_named(&self, at: u64, now: u64) -> bool {
-        let choice = self.choices.iter().copied().rfind(|(at, _)| *at <= now);
-        let is_sports = |at| {
-            let latest = self.paid_plan(at).into_iter().chain(choice).max_by_key(|(starts, _)| *starts);
-            latest.map_or(self.has_sports, |(_, has_sports)| has_sports)
-        };
-        // Of overlapping periods without a plan, the one that continues the larger plan decides.
-        let mut covering = self.invoices.iter().filter(|it| !it.is_refunded && it.period.contains(&at));
-        let of_goodwill =
-            self.plan_of_goodwill(at).filter(|(starts, _)| choice.is_none_or(|it| it.0 < *starts));
-        is_sports(at)
-            || !self.names_plan_at(at)
-                && (covering.any(|it| is_sports(it.period.start - 1)) || of_goodwill.is_some_and(|it| it.1))
-    }
-
-    /// The plan that goodwill had at this time, before a payment covered it too.
-    fn plan_of_goodwill(&self, at: u64) -> Option<(u64, bool)> {
-        let first = self.invoices.iter().position(|it| !it.is_refunded && it.period.contains(&at))?;
-        let mut goodwill = self.payments.iter().filter(|it| it.kind == PaymentKind::Goodwill);
-        goodwill.find(|it| it.period.contains(&at) && it.recorded < self.invoices[first].recorded)?;
-        License { invoices: self.invoices[..first].to_vec(), ..License::default() }.paid_plan(at)
-    }
-
-    /// When the time that was paused on the plan `sports` is made up for, after a period has named the smaller plan.
-    fn saved_sports(&self, now: u64) -> Vec<Range<u64>> {
-        if self.invoices.iter().all(|it| it.has_sports.is_none()) {
-            return Vec::new();
-        }
-        let mut unrenewed = self.clone();
-        let included = || self.holds.iter().filter(|it| it.name == "pause").flat_map(|it| &it.included);
-        unrenewed.renewals.retain(|at| included().all(|part| part.start != *at));
-        unrenewed.holds.iter_mut().for_each(|hold| hold.included.clear());
-        let mut saved = 0;
-        let mut times = Vec::new();
-        for (time, credit) in unrenewed.spend() {
-            let length = time.end - time.start;
-            match (self.is_sports_named(time.start, now), self.is_paused_at(time.start)) {
-                (true, true) => saved += length,
-                (true, false) => {}
-                (false, true) => times.extend((saved > 0).then_some(time)),
-                (false, false) => {
-                    times.push(time.start..time.start + saved.min(length));
-                    saved = saved.saturating_sub(length);
-                }
-            }
-            saved = saved.min(credit);
-        }
-        times
-    }
-
-    /// The plan that the periods name for this time, and since when. Where none does, the plan before continues.
-    fn paid_plan(&self, at: u64) -> Option<(u64, bool)> {
-        let begun = || self.invoices.iter().filter(|it| !it.is_refunded && it.period.start <= at);
-        let covering = || begun().filter(|it| it.period.contains(&at));
-        covering().filter_map(|it| Some((it.period.start, it.has_sports?))).max().or_else(|| {
-            let edge =
-                covering().map(|it| it.period.start).max().or(begun().map(|it| it.period.end).max())?;
-            self.paid_plan(edge - 1)
-        })
-    }
-
-    pub fn names_plan_at(&self, at: u64) -> bool {
-        self.invoices.iter().any(|it| !it.is_refunded && it.has_sports.is_some() && it.period.contains(&at))
-    }
-
-    /// Whether the latest period begins before one that names a plan, and outlasts it. That plan then turns out to be a
-    /// temporary upgrade, which later periods do not continue: docs/reference/ledger.md#which-plan-applies.
-    pub fn has_enclosed_plan(&self) -> bool {
-        let Some((Invoice { period: outer, .. }, earlier)) = self.invoices.split_last() else { return false };
-        let mut named = earlier.iter().filter(|it| !it.is_refunded && it.has_sports.is_some());
-        named.any(|it| outer.start <= it.period.start && it.period.end < outer.end)
+    /// Whether a hold would let the time of a card run down without service.
+    pub fn blocks_cards(&self, now: u64) -> bool {
+        let restarts = |hold: &Hold| hold.owner.is_none() && self.service_ends(now) == now;
+        let blocks = |hold: &Hold| hold.name != "pause" && hold.time.contains(&now) && !restarts(hold);
+        self.has_timeline && self.holds.iter().any(blocks)
     }
 
     pub fn has_add_on_at(&self, now: u64) -> bool {
@@ -348,7 +331,7 @@ impl License {
         let ends = self.ends(now);
         let mut billed = self.clone();
         billed.payments.retain(|it| it.kind == PaymentKind::Recurring);
-        let Some(due) = billed.paid_time().iter().rfind(|it| it.start < ends).map(|it| it.end.min(ends))
+        let Some(due) = billed.paid_time(0).iter().rfind(|it| it.start < ends).map(|it| it.end.min(ends))
         else {
             return 0;
         };
@@ -371,13 +354,13 @@ impl License {
 
     /// The first unpaid moment from `now` on.
     pub fn paid_until(&self, now: u64) -> u64 {
-        self.paid_time().iter().fold(now, |at, paid| if paid.contains(&at) { paid.end } else { at })
+        self.paid_time(now).iter().fold(now, |at, paid| if paid.contains(&at) { paid.end } else { at })
     }
 
     /// The start of the paid time after the next gap.
     pub fn paid_again_at(&self, now: u64) -> Option<u64> {
         let gap = self.paid_until(now);
-        self.paid_time().iter().map(|paid| paid.start).find(|start| *start > gap)
+        self.paid_time(now).iter().map(|paid| paid.start).find(|start| *start > gap)
     }
 
     /// Like [`License::paid_again_at`], unless a cancellation comes first.
@@ -387,24 +370,23 @@ impl License {
 
     /// The end of all paid time.
     pub fn last_paid(&self, now: u64) -> u64 {
-        self.paid_time().last().map_or(now, |paid| paid.end.max(now))
-    }
-
-    fn paid_time(&self) -> Vec<Range<u64>> {
-        self.spend().into_iter().map(|(time, _)| time).collect()
+        self.paid_time(now).last().map_or(now, |paid| paid.end.max(now))
     }
 
     /// Spends what was bought, in order. Each millisecond of it is served once: a pause moves it to the credit, and
-    /// credit is spent only where no period pays. Returns the paid times, each with the credit at its end.
-    fn spend(&self) -> Vec<(Range<u64>, u64)> {
+    /// credit is spent only where no period pays and no cancellation was in effect until `now`.
+    fn paid_time(&self, now: u64) -> Vec<Range<u64>> {
+        let canceled = Vec::from_iter(self.interruptions.iter().cloned().chain(self.interruption(now)));
         let pauses = || self.holds.iter().filter(|hold| hold.name == "pause");
         let mut moments = BTreeSet::from_iter(self.renewals.iter().copied().chain([NEVER]));
         moments.extend(self.payments.iter().flat_map(|it| [it.recorded, it.period.start, it.period.end]));
         moments.extend(
             pauses().flat_map(|it| it.included.iter().chain([&it.time])).flat_map(|it| [it.start, it.end]),
         );
+        moments.extend(canceled.iter().flat_map(|it| [it.start, it.end]));
         let mut credit = 0;
         let mut paid = Vec::new();
+        let mut gap_ends = 0;
         for (&from, &to) in moments.iter().zip(moments.iter().skip(1)) {
             if self.renewals.contains(&from) {
                 credit = 0;
@@ -413,13 +395,22 @@ impl License {
             credit += if self.has_period_at(from) { to - from } else { 0 };
             let is_included =
                 |it: &Hold| it.time.contains(&from) && it.included.iter().any(|part| part.contains(&from));
-            if credit > 0 && self.is_paused_at(from) && !pauses().any(is_included) {
-                paid.push((from..to, credit));
-            } else if credit > 0 {
-                let served = credit.min(to - from);
-                credit -= served;
-                paid.push((from..from + served, credit));
+            let is_paused = self.is_paused_at(from) && !pauses().any(is_included);
+            if is_paused || !self.has_period_at(from) && canceled.iter().any(|time| time.contains(&from)) {
+                paid.extend((credit > 0).then_some(from..to));
+                gap_ends = 0;
+                continue;
             }
+            let served = credit.min(to - from);
+            credit -= served;
+            // A gap of up to one day after credit is free too.
+            let starts = self.payments.iter().filter(|it| !it.period.is_empty()).map(|it| it.period.start);
+            if served > 0 && credit == 0 && self.has_timeline {
+                gap_ends =
+                    starts.filter(|at| (from + served..=from + served + DAY).contains(at)).min().unwrap_or(0);
+            }
+            let ends = if from < gap_ends { to } else { from + served };
+            paid.extend((ends > from).then_some(from..ends));
         }
         paid
     }

@@ -37,7 +37,9 @@ citations! {
     NEW_CODE: "fraud/clones.md#what-decides", "a code that was issued during the dispute decides wherever it is entered";
     NO_COPY: "fraud/clones.md", "there is no copy, or no code to enter on it";
     OLD_LEVEL: "reference/compatibility.md#upgrading-from-earlier-releases", "an old feature level is exempt";
+    LOST_TO_COPY: "fraud/clones.md#what-decides", "the owner has lost service to a copy, which ends the run";
     // Refusals.
+    USELESS_PAYMENT: "reference/ledger.md#payments-and-refunds", "the payment would give no service";
     FORBIDDEN: "reference/roles.md", "the caller's role lacks the permission";
     UNKNOWN_PLAN: "reference/ledger.md#which-plan-applies", "the plan is not defined";
     V1_STATE: "reference/compatibility.md#licenses-in-api-version-1", "version 1 cannot change a license in this state";

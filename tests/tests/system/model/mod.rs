@@ -23,6 +23,7 @@ mod manual;
 mod office;
 mod outcome;
 mod outlook;
+mod paid_time;
 mod quotas;
 mod refusals;
 mod resellers;
@@ -65,6 +66,7 @@ fn fresh_seeds_keep_every_law() {
     for seed in first..=u64::MAX {
         let result = search.try_seed(seed).and_then(|()| rollouts::try_seed(seed));
         let result = result.and_then(|()| rollbacks::try_seed(seed));
+        let result = result.and_then(|()| paid_time::try_seed(&mut search.rig, seed));
         if let Err(failure) = result.and_then(|()| quotas::try_seed(&mut search.rig, seed)) {
             eprintln!("{failure}\n");
             failed.push(seed);

@@ -2,9 +2,9 @@
 
 use super::action::{Action, Step};
 use super::client::{Permission, Request, Role};
-use super::customer::{Books, MINUTE, NEVER};
+use super::customer::{Books, Customer, MINUTE, NEVER};
 use super::laws::Law;
-use super::license::License;
+use super::license::{License, PaymentKind};
 use super::manual::{FORBIDDEN, NO_LICENSE};
 use super::outcome::{Outcome, Stop};
 use events::ids::DeviceId;
@@ -102,8 +102,32 @@ impl<C: Cluster> Model<C> {
     }
 
     pub fn store(&mut self, customer: usize, license: License) {
-        self.books.customers[customer].license = Some(License { grace: self.books.grace, ..license });
+        let (grace, has_timeline) = (self.books.grace, self.books.has_timeline());
+        self.books.customers[customer].license = Some(License { grace, has_timeline, ..license });
         self.books.customers[customer].undo = None;
+    }
+
+    /// The upgrade may turn the code that created a license into credit. The checks of its time then show that it lost none.
+    pub fn follow_upgrade_of_ledgers(&mut self) {
+        for customer in 0..self.books.customers.len() {
+            let Some(id) = self.books.customers[customer].license.as_ref().map(|it| it.id.clone()) else {
+                continue;
+            };
+            let first = self.get(&format!("/v2/licenses/{id}"))["payments"][0].take();
+            let Customer { license, undo, .. } = &mut self.books.customers[customer];
+            for license in license.iter_mut().chain(undo.iter_mut().map(|it| &mut it.before)) {
+                license.has_timeline = true;
+                let code = license
+                    .payments
+                    .iter_mut()
+                    .find(|it| it.kind == PaymentKind::FirstCode && it.credit == 0);
+                if let Some(code) = code.filter(|_| first["kind"] == "credit" && first["reference"] == id) {
+                    code.credit = code.period.end - code.period.start;
+                    code.period = 0..0;
+                    code.reference = Some(id.clone());
+                }
+            }
+        }
     }
 
     pub fn get(&mut self, path: &str) -> Value {

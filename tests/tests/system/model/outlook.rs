@@ -40,7 +40,7 @@ pub struct Outlook(Vec<Span>);
 struct Span {
     time: Range<u64>,
     served: Service,
-    /// Grace is not paid for, and time without a plan is paid only for what the license has from now until then.
+    /// Grace is not paid for.
     paid: Service,
 }
 
@@ -90,45 +90,39 @@ impl World<'_> {
         dates.extend(before.books.dates(former.terminal, now).chain(self.books.dates(terminal, now)));
         let times = times_between(&dates, now);
 
-        let after = self.outlook(self.situation(), &times, true);
+        let after = self.outlook(self.situation(), &times, false);
         for Span { time, served, .. } in &after.0 {
             let owed = Service::of(self.books.entitlements(terminal, sample(time)));
-            laws::exactly_what_is_owed_plays(&owed, served, || {
+            let permitted = Service::of(self.books.permitted(terminal, sample(time)));
+            laws::what_is_owed_plays(&owed, &permitted, served, || {
                 let days = (sample(time) - now) as f32 / DAY as f32;
                 format!("in {days} days, terminal {terminal} is owed {owed:?}, and gets {served:?}")
             })?;
         }
         if !was_taken {
-            return laws::a_refusal_changes_nothing(&self.outlook(before, &times, true), &after);
+            return laws::a_refusal_changes_nothing(&self.outlook(before, &times, false), &after);
         }
         let has_set_dates = former.license.as_ref().is_some_and(|license| license.has_set_dates(now))
             || self.books.devices[terminal].restricted_until > now;
-        let has_sports = former.license.as_ref().is_some_and(|license| license.has_sports_at(now));
-        if laws::may_take(action)
-            || laws::is_downgrade(action, has_sports)
-            || laws::moves_paid_time(action) && has_set_dates
-        {
+        if laws::may_take(action) || laws::moves_paid_time(action) && has_set_dates {
             return Ok(());
         }
-        let license = self.books.license_on(terminal);
-        let inherits =
-            !(matches!(action, Action::Pay { .. }) && license.is_some_and(License::has_enclosed_plan));
+        let is_mixed = self.books.license_on(terminal).is_some_and(|license| license.is_mixed);
         let without_pauses = former.license.filter(|_| laws::moves_paid_time(action));
         let without_pauses = without_pauses.map(|license| without_pauses_from(now, license, &before.books));
-        let before = self.outlook(before, &times, inherits);
+        let before = self.outlook(before, &times, is_mixed);
         laws::asking_for_more_never_gives_less(&before, without_pauses.as_ref(), &after)
     }
 
-    /// Unless it `inherits`, time without a plan is paid only for the smaller plan.
+    /// If the license `is_mixed` now, its time counts as paid only for what both plans have.
     fn outlook(
         &self,
         Situation { mut cluster, books }: Situation,
         times: &[Range<u64>],
-        inherits: bool,
+        is_mixed: bool,
     ) -> Outlook {
         let terminal = books.customers[self.customer].terminal;
         let device = self.cluster.fleet.device(terminal);
-        let mut lasting: Option<BTreeSet<&str>> = None;
         let span = |time: &Range<u64>| {
             let at = sample(time);
             let state = cluster.advance_to(Timestamp::from_millis(at));
@@ -136,12 +130,9 @@ impl World<'_> {
             let device = state.slot_of(&device).and_then(|slot| state.device(slot)).unwrap();
             let entry = device.authorization();
             let plan = entry.license.filter(|_| entry.refusal.is_none());
-            let paid = books.license_on(terminal).and_then(|license| {
-                let named = books.entitlements_of(license, at);
-                let lasting = lasting.get_or_insert_with(|| named.clone());
-                lasting.retain(|it| named.contains(it) && (inherits || *it != "sports"));
-                (license.paid_until(at) > at)
-                    .then(|| if license.names_plan_at(at) { named } else { lasting.clone() })
+            let license = books.license_on(terminal).filter(|license| license.paid_until(at) > at);
+            let paid = license.map(|it| {
+                books.entitlements_of(&License { is_mixed: is_mixed || it.is_mixed, ..it.clone() }, at)
             });
             Span {
                 time: time.clone(),

@@ -179,7 +179,7 @@ fn left(shops: &mut Shops<'_>) -> Value {
 fn codes_and_payments_cost_exactly_their_days() {
     let mut rig = Rig::new();
     let mut shops = Shops::new(&mut rig);
-    let earlier = shops.ok(NORTH, "/v1/codes", codes("north", "basic", 0, 1))["codes"][0].take();
+    let earlier = shops.ok(NORTH, "/v1/codes", codes("north", "basic", 999, 1))["codes"][0].take();
     let top_up = json!({ "reseller": "north", "plan": "basic", "add_days": 100 });
     for _retry in 0..2 {
         shops.send(&Role::Billing.token(), "/v2/quotas", top_up.clone(), Some("one"));
@@ -223,5 +223,5 @@ fn codes_and_payments_cost_exactly_their_days() {
     assert_eq!(left(&mut shops), 0);
 
     shops.admin("/v2/quotas", with(top_up, json!({ "add_days": null, "remove": true })));
-    shops.ok(NORTH, &payments, json!({ "reference": "4", "endless": true }));
+    shops.ok(NORTH, &payments, json!({ "reference": "4", "until": now + 999 * DAY }));
 }

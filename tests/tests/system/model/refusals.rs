@@ -2,7 +2,7 @@
 
 use super::action::Action::*;
 use super::action::Version::V1;
-use super::client::LICENSE;
+use super::client::{LICENSE, Role};
 use super::customer::{DAY, Dispute, NEVER};
 use super::laws::Law;
 use super::manual::*;
@@ -28,10 +28,10 @@ impl<C: Cluster> Model<C> {
         let customer = &self.books.customers[self.customer];
         let device = &self.books.devices[customer.terminal];
         let is_held = license.open_holds(now).any(|hold| hold.name != "pause");
+        let is_canceled = license.cancels_at.is_some_and(|ends| ends != NEVER);
+        let is_staff = self.caller(LICENSE) != Role::Shop;
         let (applies, citation) = match (reason, self.action) {
-            ("unknown_plan", ChangePlan(..)) => {
-                (!self.books.knows_plan(!license.has_sports_at(now)), UNKNOWN_PLAN)
-            }
+            ("unknown_plan", ChangePlan(..)) => (!self.books.knows_plan(!license.has_sports), UNKNOWN_PLAN),
             ("unknown_plan", _) => (!self.books.has_catalog, UNKNOWN_PLAN),
             (
                 "license_ended",
@@ -43,8 +43,19 @@ impl<C: Cluster> Model<C> {
             ("ends_later", Renew(_)) => (license.paid_until(now) == NEVER, V1_DATE),
             ("ends_earlier", Cancel(V1, days)) => (license.service_ends(now) < now + days * DAY, V1_DATE),
             ("no_paid_time", SellTerminal) => (license.unused(now) == 0, V1_CONVERSION),
-            ("not_applicable", SellTerminal) => (license.changes_within_paid_time(now), V1_CONVERSION),
+            ("not_applicable", SellTerminal) => (license.may_change_within_paid_time(now), V1_CONVERSION),
             ("license_endless", Card(_)) => (license.ends(now) == NEVER, CODE_STAYS_UNUSED),
+            ("license_suspended", Card(_)) => (license.blocks_cards(now), CODE_STAYS_UNUSED),
+            ("license_cancelled", Card(_)) => (is_canceled, CODE_STAYS_UNUSED),
+            ("license_cancelled", Pay { .. } | PayOtherPlan { .. } | Credit(_) | AllowTime(_)) => {
+                (is_canceled && is_staff, USELESS_PAYMENT)
+            }
+            ("adds_nothing", Card(_)) => (license.last_paid(now) == NEVER, CODE_STAYS_UNUSED),
+            ("adds_nothing", Credit(_)) => (license.last_paid(now) == NEVER && is_staff, USELESS_PAYMENT),
+            ("adds_nothing", Pay { gap, days }) => (days.cast_signed() <= -gap && is_staff, USELESS_PAYMENT),
+            ("adds_nothing", AllowTime(days) | PayOtherPlan { at_once: true, days }) => {
+                (license.paid_until(now) >= now + days * DAY && is_staff, USELESS_PAYMENT)
+            }
             ("hold_not_owned", Lift(_) | LiftLatest | Resume | Undo) => (
                 license.open_holds(now).any(|hold| !hold.may_be_lifted_by(self.caller(LICENSE))),
                 FOREIGN_HOLD,

@@ -6,7 +6,9 @@ use super::outcome::{Outcome, Stop};
 use events::batch::{Batch, BatchId, stamped};
 use events::identity::hardware_key::HardwareKey;
 use events::identity::key::SigningKey;
-use events::ids::{ClusterId, DeviceId, Generation, LogIndex, RolloutId, StationId};
+use events::ids::{
+    ClusterId, CodeBatchId, CodeDigest, DeviceId, Generation, LicenseId, LogIndex, RolloutId, StationId,
+};
 use events::time::Timestamp;
 use events::vocabulary::naming::UnitLabel;
 use events::vocabulary::operation::Cause;
@@ -29,6 +31,7 @@ const ROLLOUT: RolloutId = RolloutId::from_bytes([1; 16]);
 const STATION: StationId = StationId::from_bytes([9; 4]);
 /// The unit that [`STATION`] provisions before it is revoked.
 const STATION_UNIT: u32 = 9;
+const CODE: CodeDigest = CodeDigest::from_bytes([5; 16]);
 
 /// Something that is in force or not. A number is a unit.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -43,13 +46,14 @@ enum Measure {
     StationRevoked,
     RolloutAborted,
     Hold,
+    CodeVoid,
 }
 use Measure::*;
 
 #[rustfmt::skip]
-const MEASURES: [Measure; 13] = [
+const MEASURES: [Measure; 14] = [
     Revoked(0), Erased(0), Revoked(1), Stolen(2), Erased(2), Stolen(3), Retired(4), Bound(5),
-    TokenRevoked, LoginRevoked, Measure::StationRevoked, RolloutAborted, Hold,
+    TokenRevoked, LoginRevoked, Measure::StationRevoked, RolloutAborted, Hold, CodeVoid,
 ];
 
 static OFFER: LazyLock<Vec<u8>> = LazyLock::new(|| {
@@ -83,6 +87,7 @@ impl Measure {
             TokenRevoked => "tok_1".into(),
             LoginRevoked => "kim".into(),
             Hold => "court".into(),
+            CodeVoid => LicenseId::from_bytes(*CODE.as_bytes()).to_string(),
             Measure::StationRevoked => STATION.to_string(),
             RolloutAborted => ROLLOUT.to_string(),
             _ => self.device().unwrap().to_string(),
@@ -129,6 +134,16 @@ impl Measure {
                 };
                 vec![vec![UpdateCreated { offer: OFFER.clone(), rules, by: text(), reason: text() }.into()]]
             }
+            CodeVoid => {
+                let plan = license::Plan {
+                    name: text(),
+                    entitlements: Vec::new(),
+                    term_seconds: 9,
+                    lease_seconds: 259_200,
+                };
+                let batch = CodeBatchId::from_bytes([1; 8]);
+                vec![vec![CodesIssued { batch, plan, reseller: text(), codes: vec![CODE] }.into()]]
+            }
             LoginRevoked | Hold => Vec::new(),
         }
     }
@@ -164,6 +179,8 @@ impl Measure {
             (Measure::StationRevoked, true) => {
                 events::vocabulary::StationRevoked { station: STATION, reason }.into()
             }
+            (CodeVoid, true) => CodeVoided { code: CODE, reason }.into(),
+            (CodeVoid, false) => CodeRestored { code: CODE, by, reason }.into(),
             (RolloutAborted, true) => UpdateAborted { rollout: ROLLOUT, by, reason }.into(),
             (Hold, true) => RetentionChanged { change: RetentionChange::Hold { name }, by, reason }.into(),
             (Hold, false) => {
@@ -188,6 +205,7 @@ impl Measure {
             RolloutAborted => {
                 state.rollout(&ROLLOUT)?.standing == RolloutStatus::Ended(RolloutEnding::Aborted)
             }
+            CodeVoid => state.code_batch_of(&CODE)?.void > 0,
             Hold => state.retention().holds.contains_key(&self.id()),
         })
     }

@@ -20,8 +20,11 @@ pub struct Shops<'a> {
 
 impl<'a> Shops<'a> {
     pub fn new(rig: &'a mut Rig) -> Self {
-        let mut shops =
-            Shops { cluster: Simulated::new(rig, projector::SNAPSHOT_VERSION), trace: Vec::new() };
+        Shops::of_level(rig, projector::SNAPSHOT_VERSION)
+    }
+
+    pub fn of_level(rig: &'a mut Rig, level: u16) -> Self {
+        let mut shops = Shops { cluster: Simulated::new(rig, level), trace: Vec::new() };
         shops.cluster.pass(30);
         for (name, entitlements) in [("basic", json!(["tv"])), ("sports", json!(["tv", "sports"]))] {
             shops.admin(

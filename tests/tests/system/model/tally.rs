@@ -1,7 +1,7 @@
 //! Counts how often each action was taken, skipped or refused, so that a run shows what it has not tested.
 
 use super::action::Action;
-use super::manual::Citation;
+use super::manual::{Citation, LOST_TO_COPY};
 use super::outcome::{Outcome, Stop};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,6 +23,7 @@ impl Tally {
         let counts = self.actions.entry(action.into()).or_default();
         *match outcome {
             Err(Stop::Skipped(citation)) => counts.skipped.entry(*citation).or_default(),
+            Err(Stop::Known) => counts.skipped.entry(LOST_TO_COPY).or_default(),
             Err(Stop::Refused(citation)) => counts.refused.entry(*citation).or_default(),
             _ => &mut counts.taken,
         } += 1;

@@ -38,10 +38,10 @@ impl<C: Cluster> Model<C> {
                 require(starts != NEVER, NO_END)?;
                 let starts = starts - C::OVERLAP;
                 let until = starts + days * DAY;
-                let has_sports = !license.has_sports_at(now);
+                let has_sports = license.name_other_plan();
                 let body = json!({ "reference": reference, "starts": starts, "until": until, "plan": self.books.plan(has_sports).0 });
                 license.add_period(PaymentKind::Recurring, Some(reference), now, starts..until);
-                license.invoices.last_mut().unwrap().has_sports = Some(has_sports);
+                license.names_plans = true;
                 self.change(V2, "payments", body)
             }
             AllowTime(days) => {
@@ -51,7 +51,7 @@ impl<C: Cluster> Model<C> {
                 self.change(V2, "payments", body)
             }
             CancelAtPeriodEnd => {
-                license.cancels_at = Some(NEVER);
+                license.cancel(now, Some(NEVER));
                 self.change(V2, "cancellation", json!({ "at_period_end": true }))
             }
             GiveAddOn(days) => {
@@ -65,13 +65,11 @@ impl<C: Cluster> Model<C> {
                 let index =
                     self.write(LICENSE, &format!("/v2/licenses/{}/holds", license.id), body)?["index"]
                         .as_u64();
-                license.holds.push(Hold {
-                    name: "pause",
-                    owner: Some(self.caller(LICENSE)),
-                    time,
-                    included: Vec::new(),
-                    index,
-                });
+                license.pause(
+                    now,
+                    Hold { index, ..Hold::new("pause", Some(self.caller(LICENSE)), time) },
+                    |_| false,
+                );
                 Ok(None)
             }
             LiftLatest => {

@@ -222,6 +222,9 @@ impl World<'_> {
         self.books.forget_ended_suspensions(self.cluster.now());
         self.books.level = self.books.next_level();
         self.cluster.fleet.commit(&[LevelRaised { level: self.books.level }.into()]);
+        if self.books.has_timeline() {
+            self.follow_upgrade_of_ledgers();
+        }
         self.use_level()
     }
 

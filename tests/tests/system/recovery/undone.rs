@@ -206,3 +206,53 @@ fn an_erasure_in_a_later_history_conceals_the_reasons_of_the_replaced_one() {
     }
     assert_eq!(Vec::from_iter(scan.finish().into_iter().map(|it| it.reason)), ["left", "(erased)", ""]);
 }
+
+#[test]
+fn a_revoked_signing_key_stays_revoked() {
+    let (mut cluster, _) = Cluster::new();
+    let stolen = cluster.state.authorizer_keys().current;
+    for revoke_previous in [false, true] {
+        let rotation = AuthorizerKeysRotated { revoke_previous, by: "kim".into(), reason: "stolen".into() };
+        cluster.write("kim", vec![rotation.into()]);
+    }
+    cluster.assert_lists(&[(UndoneKind::SigningKeyRevocation, "kim")]);
+    let keys = cluster.rolled_back().authorizer_keys().clone();
+    assert!(keys.current != stolen && keys.previous.is_empty(), "{keys:?}");
+}
+
+#[test]
+fn an_erased_customer_does_not_return_with_a_license_that_they_had_given_away() {
+    let (mut cluster, _) = Cluster::new();
+    let text = || "test".to_owned();
+    let plan = PlanDefined {
+        name: text(),
+        entitlements: vec![],
+        lease_seconds: 259_200,
+        by: text(),
+        reason: text(),
+    };
+    cluster.write("kim", vec![plan.into()]);
+    let [given, kept] = ["given", "kept"].map(|reference| {
+        let license = events::vocabulary::billing::derived_license_id(reference);
+        let created = LicenseCreated {
+            license,
+            reference: reference.into(),
+            customer: "private".into(),
+            plan: text(),
+            reseller: text(),
+            device: None,
+            paid_until: None,
+            by: text(),
+            reason: text(),
+        };
+        cluster.write("kim", vec![created.into()]);
+        license
+    });
+    cluster.backup = cluster.state.clone();
+    cluster.later.clear();
+    cluster.write("kim", vec![CustomerSet { license: given, customer: "other".into(), by: text() }.into()]);
+    let erasure =
+        CustomerErased { licenses: vec![kept], devices: vec![], key: ReferenceKey([1; 32]), by: text() };
+    cluster.write("kim", vec![erasure.into()]);
+    assert_eq!(cluster.rolled_back().licenses_of_customer("private").count(), 0);
+}

@@ -21,7 +21,7 @@ const PLANS_NAMED_MAX: usize = 20;
 
 /// Import existing subscribers from a CSV file
 ///
-/// The columns are customer, plan and ends, and optionally device (an ID or a label) and reference (your ID of the
+/// The columns are customer, plan and ends, and optionally status, device (an ID or a label) and reference (your ID of the
 /// subscription). `ends` is the last paid day, a time, Unix seconds or `never`. An assigned terminal starts to play without a code.
 /// For the export of a billing system, name its columns with --column.
 ///

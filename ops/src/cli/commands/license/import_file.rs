@@ -4,7 +4,7 @@ use super::date_column::{DateOrder, year_first};
 use super::import_layout::{Field, ImportFormat, Layout, Status};
 use crate::cli::shared::lists::by_reason;
 use anyhow::Result;
-use events::text::{bare, with_plain_signs};
+use events::text::{bare, is_quote, with_plain_signs};
 use events::time::Timestamp;
 use nodes_api::billing::ImportedLicense;
 use nodes_api::calendar;
@@ -95,7 +95,10 @@ struct LineReader<'a> {
 impl<'a> LineReader<'a> {
     fn status(&self, row: &Row) -> Option<Status> {
         match self.layout.has(Field::Status) {
-            true => self.format.status(self.layout.cell(row, Field::Status)?),
+            true => match self.format.status(self.layout.cell(row, Field::Status)?)? {
+                Status::Paused if self.format.end(self.layout, row).is_empty() => Some(Status::Stopped),
+                status => Some(status),
+            },
             false => Some(Status::Running),
         }
     }
@@ -163,6 +166,9 @@ impl<'a> LineReader<'a> {
                 "a spreadsheet has rounded a long number (such as 1.23E+15); format the column as text",
             );
         }
+        if [customer, device, reference].into_iter().flatten().any(is_quoted) {
+            return Err("a cell is in typographic or doubled quotation marks; remove them");
+        }
         let customer = customer.ok_or("the customer is empty")?;
         let plan = plan.and_then(|cell| self.format.plan(cell)).ok_or("the plan is empty")?;
         let status = self
@@ -176,7 +182,7 @@ impl<'a> LineReader<'a> {
                 "no paid time, because of the status; to keep it, pass --status VALUE=disabled",
             )),
             Status::Overdue => self.notes.push((row.line, "overdue, but served until the end date")),
-            Status::Running | Status::Disabled | Status::Ended => {}
+            Status::Running | Status::Disabled | Status::Paused | Status::Ended => {}
         }
         if reference.is_some_and(|reference| !self.references.insert(reference)) {
             return Err("an earlier line has the same reference");
@@ -190,7 +196,8 @@ impl<'a> LineReader<'a> {
             device: device.map(str::to_owned),
             reference: reference.map(str::to_owned),
             position,
-            enabled: (self.format.can_disable() && !unpaid).then_some(status != Status::Disabled),
+            enabled: (self.layout.has(Field::Status) && !unpaid)
+                .then_some(!matches!(status, Status::Disabled | Status::Paused)),
         };
         Ok(Some(ImportLine { line: row.line, license }))
     }
@@ -234,4 +241,8 @@ impl<'a> LineReader<'a> {
 
 fn is_rounded_number(cell: &str) -> bool {
     cell.contains('+') && !cell.starts_with('+') && cell.replace(',', ".").parse::<f64>().is_ok()
+}
+
+fn is_quoted(cell: &str) -> bool {
+    cell.starts_with(is_quote) && cell.ends_with(is_quote)
 }

@@ -9,7 +9,7 @@ use provisioning::table::{self, Row, name_of};
 #[derive(Args)]
 pub(super) struct ImportFormat {
     /// Read a field (customer, plan, ends, device, reference or status) from this column; can be repeated. Of several columns
-    /// for one field, the first with a value applies
+    /// for one field, the first with a value applies. `status=` reads no status
     #[arg(long = "column", value_name = "FIELD=NAME", value_parser = parse_column)]
     columns: Vec<(Field, String)>,
     /// The plan for a value in the plan column, such as a price ID; can be repeated. Without PLAN, skip these lines
@@ -42,7 +42,7 @@ pub(super) enum Field {
 
 impl Field {
     fn name(self) -> &'static str {
-        self.usual_columns().first().unwrap_or(&"status")
+        self.usual_columns()[0]
     }
 
     /// These must never grow: a license is identified by the columns that were read, so importing an old file again would
@@ -54,7 +54,7 @@ impl Field {
             Field::Ends => &["ends", "end_date", "end", "expires", "paid_until"],
             Field::Device => &["device", "label", "device_label"],
             Field::Reference => &["reference", "subscription"],
-            Field::Status => &[],
+            Field::Status => &["status"],
         }
     }
 }
@@ -68,6 +68,8 @@ pub(super) enum Status {
     Stopped,
     /// It is paid for, but switched off. Only `--status` gives this meaning.
     Disabled,
+    /// Like `Disabled`, but its end date may be missing.
+    Paused,
     Ended,
 }
 
@@ -82,9 +84,8 @@ impl Status {
             | "pending_cancel"
             | "pending_cancellation" => Status::Running,
             "past_due" => Status::Overdue,
-            "unpaid" | "paused" | "on_hold" | "suspended" | "pending" | "incomplete" | "future" => {
-                Status::Stopped
-            }
+            "paused" => Status::Paused,
+            "unpaid" | "on_hold" | "suspended" | "pending" | "incomplete" | "future" => Status::Stopped,
             "canceled" | "cancelled" | "expired" | "incomplete_expired" | "terminated" | "completed"
             | "fraud" | "switched" | "transferred" | "trash" => Status::Ended,
             _ => return None,
@@ -122,14 +123,16 @@ impl ImportFormat {
     /// Also returns the lines that tell the user which columns are read, and which are not.
     pub(super) fn layout(&self, text: &str) -> Result<(Layout, Vec<String>), String> {
         let mut layout = Layout(Vec::new());
-        for (field, name) in &self.columns {
+        let omits_status = self.columns.contains(&(Field::Status, String::new()));
+        for (field, name) in self.columns.iter().filter(|(_, name)| !name.is_empty()) {
             if !table::has_column(text, &name_of(name)) {
                 return Err(format!("--column: the header has no column `{name}`"));
             }
             layout.0.push((*field, name_of(name)));
         }
         let is_end_given = layout.has(Field::Ends);
-        for field in Field::value_variants() {
+        for field in Field::value_variants().iter().filter(|field| **field != Field::Status || !omits_status)
+        {
             if !layout.has(*field)
                 && let Some(name) = field.usual_columns().iter().find(|name| table::has_column(text, name))
             {
@@ -174,8 +177,11 @@ impl ImportFormat {
         let ignored_like = |parts: &[&str]| {
             ignored.iter().find(|name| parts.iter().any(|part| name_of(name).contains(part)))
         };
-        if let Some(name) = ignored_like(&["status", "enabled"]).filter(|_| !layout.has(Field::Status)) {
-            notes.push(format!("warning: canceled subscriptions get their time too, unless you read `{name}` with --column status=NAME"));
+        let lacks_status = !layout.has(Field::Status) && !omits_status;
+        if let Some(name) = ignored_like(&["status", "enabled"]).filter(|_| lacks_status) {
+            return Err(format!(
+                "`{name}` may say which subscriptions have ended; read it with --column status=NAME, or pass --column status= to give time to every line"
+            ));
         }
         if let Some(name) =
             ignored_like(&["next_payment", "next_due", "next_billing"]).filter(|_| !is_end_given)
@@ -190,10 +196,6 @@ impl ImportFormat {
     pub(super) fn status(&self, cell: &str) -> Option<Status> {
         let stated = self.statuses.iter().find(|(value, _)| value.eq_ignore_ascii_case(cell));
         stated.map(|(_, status)| *status).or_else(|| Status::parse(cell))
-    }
-
-    pub(super) fn can_disable(&self) -> bool {
-        self.statuses.iter().any(|(_, status)| *status == Status::Disabled)
     }
 
     pub(super) fn means_no_end(&self, cell: &str) -> bool {
@@ -228,7 +230,7 @@ fn parse_column(text: &str) -> Result<(Field, String), &'static str> {
         .split_once('=')
         .and_then(|(field, name)| Some((Field::from_str(field.trim(), true).ok()?, name.trim().to_owned())));
     column
-        .filter(|(_, name)| !name.is_empty())
+        .filter(|(field, name)| !name.is_empty() || *field == Field::Status)
         .ok_or("expected FIELD=NAME, where FIELD is customer, plan, ends, device, reference or status")
 }
 

@@ -56,15 +56,27 @@ pub(crate) fn reinstates_manual_suspensions(state: &WorkingState) -> bool {
     has_single_end_date(state)
 }
 
-/// Before feature level 15, old entries were merged even if the ledger still needed them.
-pub(crate) fn merges_needed_entries(state: &WorkingState) -> bool {
-    !state.has_level(features::EXACT_PAID_TIME)
+/// Before feature level 16, a merge kept one sum of credit. Before level 15, it did not wait while the ledger needed the old
+/// entries, and before level 14, it also dropped the pauses that delay a smaller plan.
+pub(crate) fn merge_old_entries(state: &WorkingState, ledger: &mut Ledger) {
+    if !state.has_level(features::EXACT_PAID_TIME) || !ledger.needs_old_entries() {
+        ledger.legacy_merge(state.stamp, state.has_level(features::SINGLE_LEDGER));
+    }
 }
 
-/// Before feature level 14, a merge also dropped the pauses that delay a smaller plan.
-pub(crate) fn merge_old_entries(state: &WorkingState, ledger: &mut Ledger) {
-    match state.has_level(features::SINGLE_LEDGER) {
-        true => ledger.merge_old_entries(state.stamp),
-        false => ledger.legacy_merge_old_entries(state.stamp),
-    }
+/// Before feature level 16, a payment or a card was recorded even if it gave nothing, and so was the refund of an unknown
+/// payment.
+pub(crate) fn accepts_useless_payments(state: &WorkingState) -> bool {
+    !state.has_level(features::TIMELINE)
+}
+
+/// Before feature level 16, a hold belonged to one token, no payment lifted it, and a pause replaced any other one without a
+/// reference and moved no dates.
+pub(crate) fn isolates_holds(state: &WorkingState) -> bool {
+    !state.has_level(features::TIMELINE)
+}
+
+/// Before feature level 16, a reseller without a quota could issue any codes.
+pub(crate) fn trusts_resellers_without_quota(state: &WorkingState) -> bool {
+    !state.has_level(features::TIMELINE)
 }

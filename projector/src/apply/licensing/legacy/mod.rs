@@ -4,10 +4,16 @@
 mod codes;
 mod ledgers;
 mod plans;
+mod ranking;
 mod tokens;
+mod upgrade;
 
 pub(super) use super::v1::legacy::{has_single_end_date, with_ledger_entries};
 pub(super) use codes::*;
 pub(super) use ledgers::*;
 pub(crate) use plans::*;
+pub(super) use ranking::{
+    changes_within_paid_time, chosen_plan, has_outdated_plan, plan_at, plan_due, saved_plan_ends,
+};
 pub(super) use tokens::*;
+pub(crate) use upgrade::upgrade_ledgers;

@@ -3,10 +3,7 @@
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
-use crate::state::billing::catalog_key;
-use crate::state::ledger::Ledger;
-use events::time::Timestamp;
-use events::vocabulary::license::Plan;
+use crate::state::license::License;
 
 /// Before feature level 14, a plan depended on nothing but its last change, so it was never derived again.
 pub(crate) fn lacks_plan_context(state: &WorkingState) -> bool {
@@ -43,33 +40,20 @@ pub(crate) fn delays_plans_by_one_period(state: &WorkingState) -> bool {
     !state.has_level(features::EXACT_PAID_TIME)
 }
 
-/// Before feature level 15, a special order also lost its own entitlements under the plan of a period.
-pub(crate) fn deciding_plan<'a>(
-    state: &'a WorkingState,
-    chosen: &'a Plan,
-    choice: Option<u32>,
-    ledger: &Ledger,
-    time: Timestamp,
-) -> (&'a str, Vec<String>) {
-    let period =
-        ledger.legacy_deciding_period(time, state.plan_rank(&chosen.name), |name| state.plan_rank(name));
-    let period = period.filter(|it| Some(it.starts) > state.plan_in(choice).map(|(_, starts)| starts));
-    let due = period.and_then(|it| state.catalog_plan(it.terms.plan.as_ref()?)).unwrap_or(chosen);
-    if catalog_key(&due.name) == catalog_key(&chosen.name) {
-        return (&due.name, state.without_add_ons(chosen, state.add_ons_in(choice)));
-    }
-    (&due.name, due.entitlements.clone())
+/// Before feature level 16, the plan was inferred from the periods, and credit had none.
+pub(crate) fn infers_plans(state: &WorkingState) -> bool {
+    !state.has_level(features::TIMELINE)
 }
 
 /// Before feature level 15, paused time was counted differently. This migration reads every ledger.
 pub(crate) fn upgrade_saved_plans(step: &mut Step<'_>) {
     let state = &*step.state;
-    let is_affected = |&at: &u32| {
+    let is_affected = |&(at, license): &(u32, &License)| {
         state
             .stored_ledger(at)
-            .is_some_and(|it| state.plan_due(at, &it).is_some() || state.saved_plan_ends(at, &it).is_some())
+            .is_some_and(|it| state.plan_due(at, &it).is_some() || state.next_plan_at(license, &it).is_some())
     };
-    for at in Vec::from_iter(state.licenses.numbered().map(|(at, _)| at).filter(is_affected)) {
+    for at in Vec::from_iter(state.licenses.numbered().filter(is_affected).map(|(at, _)| at)) {
         step.recalculate(at);
     }
 }

@@ -72,9 +72,11 @@ impl WorkingState {
         if let Some(reference) = ledger.entries[first].fact.refund_reference() {
             ledger.payment(reference)?;
         }
-        let is_spent_pause =
-            |entry: &Entry| matches!(&entry.fact, Fact::Hold { id, .. } if id.reference.is_some());
-        if ledger.entries[first..].iter().any(|it| it.origin == Origin::Derived && !is_spent_pause(it)) {
+        let is_spent = |entry: &Entry| match &entry.fact {
+            Fact::Hold { id, .. } => id.reference.is_some(),
+            fact => matches!(fact, Fact::Interruption { .. } | Fact::Kept { .. }),
+        };
+        if ledger.entries[first..].iter().any(|it| it.origin == Origin::Derived && !is_spent(it)) {
             return None;
         }
         ledger.remove_change(change, self.stamp);
@@ -144,7 +146,12 @@ impl Draft<'_> {
         self.add(Fact::Refund { reference: license_id(&code).to_string() });
         self.ledger.take_refund_from_renewals();
         let paid = state.end_without_top_up(at, license, code, state.paid_until(at));
-        if self.ledger.last_stated().is_some() || self.is_paid_until(End::from_expiry(paid)) {
+        // An end date would replace the plans of the other payments.
+        let has_other_plans = !legacy::infers_plans(state) && state.has_other_plans(license, &self.ledger);
+        if self.ledger.last_stated().is_some()
+            || self.is_paid_until(End::from_expiry(paid))
+            || has_other_plans
+        {
             return;
         }
         let resumes = license.subscription.paused_until;

@@ -18,7 +18,7 @@ const OPENING_REFERENCE: &str = "opening-balance";
 
 impl WorkingState {
     pub(crate) fn ledger(&self, at: u32) -> Ledger {
-        self.stored_ledger(at).or_else(|| self.opening_ledger(at)).unwrap_or_default()
+        self.stored_ledger(at).or_else(|| self.opening_ledger(at)).unwrap_or_else(|| self.new_ledger([]))
     }
 
     /// The cause of the command that has suspended a license. Such a command records no license change. In contrast,
@@ -52,23 +52,10 @@ impl WorkingState {
             .find_map(|pauses| self.opening_payments(at, license, until, pauses));
         let mut ledger = payments.unwrap_or_else(|| {
             let fact = Fact::period(OPENING_REFERENCE.to_owned(), license.created_at, until);
-            Ledger {
-                entries: vec![Entry {
-                    index: license.created,
-                    recorded: license.created_at,
-                    origin: Origin::Derived,
-                    fact,
-                }],
-            }
+            self.new_ledger([Entry::new(license.created, license.created_at, Origin::Derived, fact)])
         });
-        let mut add = |fact| {
-            ledger.entries.push(Entry {
-                index: license.created,
-                recorded: self.stamp,
-                origin: Origin::Derived,
-                fact,
-            })
-        };
+        let mut add =
+            |fact| ledger.entries.push(Entry::new(license.created, self.stamp, Origin::Derived, fact));
         if license.is_paused() {
             add(Fact::Hold {
                 id: HoldId::without_owner(HoldName::Pause),
@@ -107,12 +94,7 @@ impl WorkingState {
                     starts: change.stamp,
                     until: End::At(until.min(ended)),
                 };
-                pauses.push(Entry {
-                    index: change.index,
-                    recorded: change.stamp,
-                    origin: Origin::Derived,
-                    fact,
-                });
+                pauses.push(Entry::new(change.index, change.stamp, Origin::Derived, fact));
             }
             match change.what {
                 LicenseMove::Suspended | LicenseMove::Resumed => ended = change.stamp,
@@ -128,18 +110,13 @@ impl WorkingState {
     /// Top-ups since the last renewal and `pauses` become credit, so that an invoice does not swallow them. `None` if that
     /// does not give exactly the paid end.
     fn opening_payments(&self, at: u32, license: &License, paid: End, pauses: Vec<Entry>) -> Option<Ledger> {
-        let first = |fact| Entry {
-            index: license.created,
-            recorded: license.created_at,
-            origin: Origin::Derived,
-            fact,
-        };
+        let first = |fact| Entry::new(license.created, license.created_at, Origin::Derived, fact);
         let period = |reference, until| first(Fact::period(reference, license.created_at, until));
         let credit = |change: &LicenseChange| {
             let ChangeDetail::TopUp(digest) = &change.detail else { return None };
             self.code(digest).filter(|code| code.status == CodeStatus::ToppedUp(at))?;
             let fact = self.code_payment(self.code_at(digest)?)?;
-            Some(Entry { index: change.index, recorded: change.stamp, origin: Origin::Derived, fact })
+            Some(Entry::new(change.index, change.stamp, Origin::Derived, fact))
         };
         let mut credits: Vec<_> =
             self.changes_of(at).rev().take_while(|it| !it.is_renewal()).filter_map(credit).collect();
@@ -159,11 +136,11 @@ impl WorkingState {
             true => OPENING_REFERENCE.to_owned(),
             false => self.id_of_license(at)?.to_string(),
         };
+        let is_credit = |card: &Fact| matches!(card, Fact::Credit { .. }) && !legacy::infers_plans(self);
         let card = self
             .code_payment(license.code)
-            .filter(|_| self.batch_of(license).is_some_and(|it| it.kind.is_top_up()));
-        let with_credits =
-            |first| Ledger { entries: [first].into_iter().chain(credits.iter().cloned()).collect() };
+            .filter(|card| is_credit(card) || self.batch_of(license).is_some_and(|it| it.kind.is_top_up()));
+        let with_credits = |first| self.new_ledger([first].into_iter().chain(credits.iter().cloned()));
         let mut candidates = card.map(first).into_iter().chain([period(reference, until)]).map(with_credits);
         candidates.find(|ledger| ledger.status(self.stamp).paid_until == Some(paid))
     }

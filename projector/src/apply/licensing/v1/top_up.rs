@@ -1,4 +1,4 @@
-//! Top-ups: the term of a code is added to a license. The license keeps its plan, unless that is a trial.
+//! Top-ups: the term of a code is added to a license.
 
 use super::legacy;
 use super::request::Request;
@@ -29,6 +29,9 @@ impl WorkingState {
         }
         if self.licenses.get(license).is_some_and(|license| license.expires == Timestamp::ZERO) {
             return Err(Outcome::Declined(Decline::LicenseEndless));
+        }
+        if self.blocks_cards(license) {
+            return Err(Outcome::Declined(Decline::LicenseSuspended));
         }
         Ok(code)
     }
@@ -63,6 +66,9 @@ impl WorkingState {
     pub(crate) fn extended_by(&self, handle: DeviceHandle, code: &CodeDigest) -> Option<u32> {
         let code = self.code(code).filter(|code| code.status == CodeStatus::Unused)?;
         let (batch, at) = (self.code_batches.get(code.batch)?, self.record(handle).license?);
+        if self.blocks_cards(at) {
+            return None;
+        }
         if self.follows_trial(at, batch) {
             return Some(at);
         }
@@ -72,7 +78,7 @@ impl WorkingState {
         let fits = match license.has_ended() && !self.starts_again(at) {
             // After a cancellation the terminal may have a new owner.
             true => has_same_plan && self.cancellation(at).is_none(),
-            false => has_same_plan || batch.kind == CodeKind::TopUp,
+            false => has_same_plan || batch.kind != CodeKind::SamePlanTopUp,
         };
         (fits && batch.kind.is_top_up()).then_some(at)
     }

@@ -1,5 +1,7 @@
 use super::*;
+use crate::state::ledger::legacy::LedgerLevel;
 use crate::state::ledger::{HoldId, PeriodTerms};
+use events::vocabulary::billing::HoldName;
 use proptest::prelude::*;
 
 const GRACE_SECONDS: u32 = 30 * 86_400;
@@ -70,23 +72,24 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn merging_changes_neither_paid_time_nor_grace_nor_the_plan(
+    fn merging_at_level_15_changes_neither_paid_time_nor_grace_nor_the_plan(
         changes in prop::collection::vec((1..120_u64, change()), 2..10),
     ) {
-        let (mut whole, mut merged) = (Ledger::default(), Ledger::default());
+        let mut whole = Ledger { level: LedgerLevel::BEFORE_TIMELINE, ..Ledger::default() };
+        let mut merged = whole.clone();
         let (mut today, mut billed_until) = (0, 0);
         for (days, change) in &changes {
             today += days;
             let fact = fact(change, today, &mut billed_until);
-            let entry = Entry { index: today, recorded: day(today), origin: Origin::Stated, fact };
+            let entry = Entry::new(today, day(today), Origin::Stated, fact);
             whole.entries.push(entry.clone());
             merged.entries.push(entry);
-            merged.merge_old_entries(day(today));
+            merged.legacy_merge(day(today), true);
         }
         let paid_until = whole.coverage(u64::MAX).stretches.last().map_or(0, |stretch| stretch.end);
         let last = paid_until.max(day(today + 600).as_millis()) + 430 * DAY_MILLIS;
         for now in (today..).step_by(19).map(day).take_while(|now| now.as_millis() < last) {
-            merged.merge_old_entries(now);
+            merged.legacy_merge(now, true);
             prop_assert_eq!(service(&merged, now), service(&whole, now), "at {:?}", now);
             if !may_have_merged_previous_period(&whole, now) {
                 prop_assert_eq!(plan(&merged, now), plan(&whole, now), "at {:?}", now);
@@ -102,10 +105,10 @@ fn a_merge_before_level_14_writes_only_the_balance_that_released_nodes_write() {
     let changes = [Change::Invoice { days: 730, plan: "tv" }, Change::Pause(10)];
     let entries = Vec::from_iter((0..).zip(&changes).map(|(today, change)| {
         let fact = fact(change, today, &mut billed_until);
-        Entry { index: today, recorded: day(today), origin: Origin::Stated, fact }
+        Entry::new(today, day(today), Origin::Stated, fact)
     }));
-    let mut ledger = Ledger { entries: entries.clone() };
-    ledger.legacy_merge_old_entries(day(500));
+    let mut ledger = Ledger { entries: entries.clone(), level: LedgerLevel::BEFORE_TIMELINE };
+    ledger.legacy_merge(day(500), false);
     let balance = Fact::Balance { credit_millis: 10 * DAY_MILLIS, paid_until: Some(day(100)) };
     assert_eq!(Vec::from_iter(ledger.facts()), [&entries[0].fact, &balance]);
 }

@@ -1,7 +1,7 @@
 //! The entries of feature level 14. Their results must never change.
 
 use super::Draft;
-pub(super) use crate::apply::licensing::v1::legacy::has_single_end_date;
+pub(super) use crate::apply::licensing::v1::legacy::{has_single_end_date, infers_plans};
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::ledger::Fact;

@@ -5,6 +5,7 @@ mod translation;
 
 use super::request::Request;
 use super::undo::Reversal;
+pub(crate) use crate::apply::licensing::legacy::infers_plans;
 pub(super) use crate::apply::licensing::legacy::omits_code_history;
 use crate::apply::licensing::license_edit::LicenseEdit;
 use crate::apply::step::Step;

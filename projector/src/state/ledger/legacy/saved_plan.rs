@@ -1,8 +1,7 @@
-//! Paused time keeps its plan: a period with a smaller plan waits until that time has been made up for.
+//! At feature level 15, a period with a smaller plan waited until paused time had been made up for.
 
-use super::periods::Period;
-use super::status::Span;
-use super::{Fact, Ledger};
+use super::walk::Span;
+use crate::state::ledger::{Fact, Ledger, Period};
 use events::time::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +15,6 @@ pub(crate) struct SavedPlan<'a> {
 }
 
 impl Ledger {
-    pub(super) fn has_pauses(&self) -> bool {
-        self.facts().any(|fact| fact.is_about_pause() || matches!(fact, Fact::SavedTime { .. }))
-    }
-
     /// The largest plan that has paused time left, if it is larger than the one that `named` gives for `now`.
     pub(crate) fn saved_plan<'a>(
         &self,
