@@ -10,7 +10,17 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from time import gmtime, strftime
 
-from stripe_service import CHARGE_MARGIN, DAY, Grant, Object, Service, has_ended
+from stripe_service import (
+    CHARGE_MARGIN,
+    DAY,
+    GRACE_MAX,
+    Grant,
+    Object,
+    Offer,
+    Service,
+    has_ended,
+    item_reference,
+)
 
 AUTHOR = "the Stripe handler"
 # After 400 days, the ledger merges a payment and no longer recognizes its reference.
@@ -19,6 +29,11 @@ NOT_PAID = "Stripe has credited this time, or the debit failed"
 CONTINUES = "the subscription continues"
 REFUNDED = " was refunded"
 DISPUTED = " was lost in a dispute"
+CREDITED = " was credited"
+GOODWILL_REASONS = {"pending": "the payment is expected", "proration": "a later invoice will charge for it", "anchor": "free until the billing anchor"}
+# An export may round the end of a period to a whole day.
+IMPORT_TOLERANCE = DAY + CHARGE_MARGIN
+ITEM_REFERENCE = re.compile(r"(ii_\w+)/pending")
 ADD_ON_REASON = re.compile(r"(.+?) gives (.+?) until (\S+Z)(?:, and others until (\S+Z))?")
 
 
@@ -29,7 +44,7 @@ class Request:
     fields: Object = field(default_factory=dict)
     # It takes away service that has not been used yet.
     is_cut: bool = False
-    # Sent instead if the cluster or the token does not support this one.
+    # Sent instead if the token may not send this one.
     fallback: "Request | None" = None
 
 
@@ -85,13 +100,16 @@ def paid_until(known: Object, numbers: set[str]) -> int:
 
 
 def is_prepaid(known: Object) -> bool:
-    """Whether a card activated the license, or a dealer sold it. A plan's invoices must not go there.
-
-    The card's period would run at the same time as theirs, and the dealer's token could refund them.
-    """
+    """Whether a card activated the license, or a dealer sold it."""
     if str(known["reference"]).startswith("sub_") or any(map(is_import, known["payments"])):
         return False
     return bool(known["batch"] or known["reseller"] != "direct")
+
+
+def can_take_invoices(known: Object, now: int) -> bool:
+    """A card's credit waits during an invoice's period. A prepaid period would run at the same time, and a dealer could refund the invoice."""
+    periods = [it for it in known["payments"] if it["kind"] != "credit" and not it["refunded"] and not it.get("goodwill")]
+    return not is_prepaid(known) or known["reseller"] == "direct" and all(it["until"] and it["until"] <= now for it in periods)
 
 
 def is_playing(known: Object | None) -> bool:
@@ -119,6 +137,13 @@ def given_until(known: Object | None, grants: list[Grant]) -> int:
     return max((until for source, until, others in changes if source in sources and until > others), default=0)
 
 
+def invoice_items_of(known: Object, now: int) -> set[str]:
+    """The IDs of the invoice items from which the license has time or add-ons."""
+    sources = [it["reference"] or "" for it in known["payments"] if not it["refunded"] and (it["until"] or 0) > now]
+    sources += [last_add_on_change(known, name)[0] for name in known.get("temporary_add_ons", {})]
+    return {found[1] for it in sources if (found := ITEM_REFERENCE.match(it))}
+
+
 def box_for_add_ons(service: Service, boxes: list[Box], grants: list[Grant], device: str) -> Box | None:
     """Where a subscription that has only add-ons plays: on the terminal that it names, or where it has played so far."""
     # A license that has neither a terminal nor a subscription for its time will never play.
@@ -137,7 +162,7 @@ def box_for_add_ons(service: Service, boxes: list[Box], grants: list[Grant], dev
     return next(iter([box for box in present if box in named] + named + former), None)
 
 
-def find_boxes(service: Service, licenses: list[Object]) -> list[Box]:
+def find_boxes(service: Service, licenses: list[Object], now: int) -> list[Box]:
     """Gives each box of each subscription a license. A customer's subscriptions for the same terminal share one. Some have no members."""
     account = service.account
     boxes = [Box(known) for known in licenses]
@@ -181,7 +206,7 @@ def find_boxes(service: Service, licenses: list[Object]) -> list[Box]:
 
     for subscription, position, device in missing:
         others = without(subscription)
-        found = [box for box in others if box.known and box.known["customer"] and has_device(box.known, device) and not is_prepaid(box.known)]
+        found = [box for box in others if box.known and box.known["customer"] and has_device(box.known, device) and can_take_invoices(box.known, now)]
         found += [box for box in others if device and box.device == device and (not box.known or awaits_device(box.known))]
         join(found[0] if found else add_box(subscription, position), subscription, position, device)
     for subscription, position, device in packs:
@@ -219,6 +244,7 @@ class Comparison:
         }
         self.grants = self.read_grants(set())
         refunded = {it for it in refunded if not any(was_undone(self.known, it + suffix) for suffix in (REFUNDED, DISPUTED))}
+        self.ended_imports = self.find_ended_imports(self.read_grants(refunded))
         invoices = {it.invoice for it in self.grants if it.invoice and self.is_refunded_in_ledger(it)}
         refunded |= {it for it in invoices if all(map(self.is_refunded_in_ledger, self.refundable(it)))}
         self.grants = [replace(it, until=it.starts) if self.is_refunded_in_ledger(it) else it for it in self.read_grants(refunded)]
@@ -230,7 +256,42 @@ class Comparison:
             self.known["plan"] = first.offer.plan if first else ""
 
     def read_grants(self, refunded: set[str]) -> list[Grant]:
-        return [grant for member in self.box.members for grant in self.service.grants(*member, refunded)]
+        return [grant for member in self.box.members for grant in self.service.grants(*member, refunded)] + self.deleted_grants()
+
+    def deleted_grants(self) -> list[Grant]:
+        """Only the ledger knows what a deleted proration gave. Its grant has no time left."""
+        found = []
+        for item in sorted(self.service.account.deleted_items & invoice_items_of(self.known, self.now)):
+            reference = item_reference(item)
+            names = frozenset(it for it in self.known.get("temporary_add_ons", {}) if last_add_on_change(self.known, it)[0] == reference)
+            found.append(Grant(reference, "proration", "", Offer(None, names, is_add_on=True), starts=0, full_until=self.now, until=0))
+        return found
+
+    def find_ended_imports(self, grants: list[Grant]) -> dict[str, str]:
+        """By reference, why the handler has ended an import, or must end it. The invoices that still count are recorded in its place."""
+        own = {it["index"]: it["reason"] for it in self.known["changes"] if is_own(it)}
+        ended = {}
+        for entry in (it for it in self.known["payments"] if is_import(it) and it["until"] and not it["superseded"]):
+            reason = own.get(entry.get("refund_index")) if entry["refunded"] else self.reason_to_end(entry, grants)
+            if reason:
+                ended[entry["reference"]] = reason
+        return ended
+
+    def reason_to_end(self, imported: Object, grants: list[Grant]) -> str | None:
+        """An import stands for the invoices that end with it. It stays after a cut if the subscription still pays for its plan."""
+        paid = [it for it in grants if it.kind == "paid" and not it.offer.is_add_on and it.full_until + GRACE_MAX > self.now]
+        cuts = [it for it in paid if it.is_cut and abs(it.full_until - imported["until"]) <= IMPORT_TOLERANCE]
+        if not cuts:
+            return None
+        cut = max(cuts, key=lambda it: (it.is_refunded, it.until))
+        kept = [it.offer.entitlements for it in paid if it.subscription == cut.subscription and it.starts <= cut.until and it.until >= cut.full_until]
+        is_paid = kept and self.catalog.entitlements(imported.get("plan") or self.known["plan"]) <= frozenset().union(*kept)
+        return None if is_paid or was_undone(self.known, self.reason_for(cut)) else self.reason_for(cut)
+
+    def reason_for(self, cut: Grant) -> str:
+        if not cut.is_refunded:
+            return f"{cut.invoice}{CREDITED}"
+        return f"{cut.invoice}{DISPUTED if cut.invoice in self.service.account.disputed else REFUNDED}"
 
     def is_current(self, grant: Grant) -> bool:
         end = grant.full_until if grant.is_refunded else grant.until
@@ -269,13 +330,16 @@ class Comparison:
         elif grant.invoice == self.named:
             return True
         imports = [it for it in self.known["payments"] if is_import(it) and it["recorded_at"] > grant.paid_at]
-        is_imported = any(end - CHARGE_MARGIN <= (it["until"] or end) + DAY for it in imports)
+        is_imported = any(end <= (it["until"] or end) + IMPORT_TOLERANCE for it in imports if it["reference"] not in self.ended_imports)
         is_last = not any(it.kind == "paid" and it.plays and it.until > end for it in self.grants)
         return not is_imported and end + (self.grace if is_last else 0) > self.known["created_at"]
 
     def plan_at(self, periods: list[Object], time: int) -> str:
-        """The plan that the ledger derives from these periods."""
+        """The plan that the ledger derives from these periods. Only its timeline shows which plan goodwill continues."""
         begun = [it for it in periods if it.get("plan") and it["starts"] <= time]
+        segment = next((it for it in self.known.get("timeline", []) if self.now <= time < (it["until"] or time + 1)), None)
+        if segment and segment["why"] == "goodwill" and all(it["until"] and it["until"] <= time for it in begun):
+            return str(segment["plan"])
         latest = max(
             begun, default=self.known,
             key=lambda it: (min(it["until"] or time + 1, time + 1), it["starts"], len(self.catalog.entitlements(it["plan"])), it["plan"]),
@@ -293,8 +357,8 @@ class Comparison:
             plans = [it.offer.plan for it in self.grants if not it.offer.is_add_on and it.kind == "paid" and it.starts <= time < it.until]
             running = [it for it in periods if it.get("plan") and it["starts"] <= time < (it["until"] or time + 1)]
             latest = max((it["starts"] for it in running), default=None)
-            # Periods that start together give the entitlements of all.
-            together = {it["plan"] for it in running if it["starts"] == latest}
+            # Periods that start together give the entitlements of all, and goodwill adds those of its plan.
+            together = {it["plan"] for it in running if it["starts"] == latest or it.get("goodwill")}
             if not {self.plan_at(periods, time), *together} <= set(plans):
                 return False
         return True
@@ -306,9 +370,9 @@ class Comparison:
         period = {"reference": reference, "starts": grant.starts, "until": until}
         if grant.kind == "paid":
             return Request("payments", "paid in Stripe", {**period, "plan": plan})
-        reason = {"pending": "the payment is expected", "trial": "a trial in Stripe", "anchor": "free until the billing anchor"}[grant.kind]
-        free = Request("payments", reason, {**period, "goodwill": True})
-        return Request("payments", reason, {**period, "plan": plan, "trial": True}, fallback=free) if grant.kind == "trial" and plan else free
+        if grant.kind == "trial":
+            return Request("payments", "a trial in Stripe", {**period, "plan": plan, "trial": True} if plan else {**period, "goodwill": True})
+        return Request("payments", GOODWILL_REASONS[grant.kind], {**period, "goodwill": True})
 
     def requests(self) -> list[Request]:
         """In an order that never interrupts service. Nothing is due for a new license if it has no plan."""
@@ -365,9 +429,15 @@ class Comparison:
         return additions, removals
 
     def refunds(self) -> Iterator[Request]:
+        imports = {it["reference"]: it["until"] for it in self.known["payments"] if it["reference"] in self.ended_imports and not it["refunded"]}
+        for reference, until in imports.items():
+            yield Request("refunds", self.ended_imports[reference], {"reference": reference}, is_cut=until + self.grace > self.now)
         for grant in (it for it in self.grants if it.is_refunded and it in self.refundable(it.invoice)):
             entries = self.entries(grant)
-            reason = f"{grant.invoice}{DISPUTED if grant.invoice in self.service.account.disputed else REFUNDED}"
+            reason = self.reason_for(grant)
+            # The fraud rules must count one refund for one invoice.
+            if not entries and reason in self.ended_imports.values():
+                continue
             for entry in (it for it in entries if not it["refunded"]):
                 yield Request("refunds", reason, {"reference": entry["reference"]}, is_cut=self.is_current(grant))
             is_missing = all(it["kind"] == "refund" for it in entries) and self.should_record(grant)
@@ -383,7 +453,8 @@ class Comparison:
             # The license stops with this debit anyway. A second change for each invoice would look like frequent plan changes.
             grant = replace(grant, kind="paid", until=grant.paid_until)
         later = (it for it in self.grants if it.subscription == grant.subscription and it.kind == "paid" and it.full_until > grant.until)
-        is_expected = grant.kind == "paid" and name in grant.renewing and not any(it.is_cut and name in it.offer.entitlements for it in later)
+        is_withdrawn = any(it.is_cut and name in it.offer.entitlements for it in later)
+        is_expected = grant.kind in ("paid", "proration") and name in grant.renewing and not is_withdrawn
         return grant.until + (self.catalog.grace(self.plan_at(periods, grant.until - 1)) if is_expected else 0)
 
     def moved_add_ons(self, elsewhere: list[Grant]) -> list[Request]:
@@ -398,7 +469,7 @@ class Comparison:
         return self.add_on_requests(self.periods(), frozenset(moved))[1] if moved else []
 
     def periods(self) -> list[Object]:
-        return [it for it in self.known["payments"] if it["kind"] == "period" and not it["refunded"]]
+        return [it for it in self.known["payments"] if it["kind"] == "period" and not it["refunded"] and it["reference"] not in self.ended_imports]
 
     def add_on_requests(self, periods: list[Object], moved: frozenset[str] = frozenset()) -> tuple[list[Request], list[Request]]:
         """Add-ons give whatever is paid for and missing from the plan that applies. Returns the extensions and the removals."""
@@ -448,7 +519,7 @@ class Comparison:
         cancellation = known["cancellation"]
         paid = [it for it in self.grants if it.plays and not it.offer.is_add_on]
         is_billed = subscription_in(known["reference"]) in subscriptions or any(map(self.entries, self.grants))
-        if not known["customer"] or not (is_billed or any(map(self.should_record, paid))):
+        if not known["customer"] or not self.box.members or not (is_billed or any(map(self.should_record, paid))):
             return
         paid_from = max((it.starts for it in paid if it.kind == "paid"), default=0)
         if cancellation and not is_own(cancellation):

@@ -9,7 +9,8 @@ Object = dict[str, Any]
 HOUR = 3_600_000
 DAY = 24 * HOUR
 PENDING_MAX = 21 * DAY
-# No grace follows a trial or an anchor, and Stripe charges about an hour after their end.
+GRACE_MAX = 30 * DAY
+# No grace follows a trial, an anchor or a proration, and Stripe charges about an hour after their end.
 CHARGE_MARGIN = 6 * HOUR
 # A dispute can differ from its charge by the exchange rate. A smaller one is about a part of the order.
 DISPUTED_SHARE_MIN = 0.8
@@ -30,8 +31,13 @@ def number_of(invoice: Object) -> str:
     return str(invoice["number"] or invoice["id"])
 
 
-def subscription_of(invoice: Object) -> str | None:
-    return pick(invoice, "parent.subscription_details.subscription", "subscription") or None
+def subscription_of(source: Object) -> str | None:
+    """The subscription of an invoice or an invoice item."""
+    return pick(source, "parent.subscription_details.subscription", "subscription") or None
+
+
+def item_reference(item: str) -> str:
+    return f"{item}/pending"
 
 
 def details_of(line: Object) -> Object:
@@ -52,6 +58,10 @@ def stopped_at(subscription: Object) -> int:
 def due_date(invoice: Object) -> int:
     """When an invoice that the customer pays by hand becomes overdue. It is 0 for one that Stripe charges."""
     return int(invoice.get("due_date") or 0) * 1000 if invoice.get("collection_method") == "send_invoice" else 0
+
+
+def finalized_at(invoice: Object) -> int:
+    return int(pick(invoice, "status_transitions.finalized_at") or invoice["created"]) * 1000
 
 
 def period_end(subscription: Object) -> int:
@@ -108,10 +118,10 @@ class Catalog:
 
 @dataclass(frozen=True)
 class Grant:
-    """The service that one invoice line, trial or anchor gives one box."""
+    """The service that one invoice line, proration, trial or anchor gives one box."""
 
     reference: str
-    kind: Literal["paid", "pending", "trial", "anchor"]
+    kind: Literal["paid", "pending", "proration", "trial", "anchor"]
     subscription: str
     offer: Offer
     starts: int
@@ -143,7 +153,7 @@ class Grant:
 
 @dataclass
 class Line:
-    """A line of an invoice, or a pending invoice item."""
+    """A line of an invoice, or an invoice item."""
 
     source: Object
     invoice: Object | None
@@ -157,7 +167,7 @@ class Line:
         self.starts: int = self.source["period"]["start"] * 1000
         self.until: int = self.source["period"]["end"] * 1000
         self.price: str | None = pick(self.source, "pricing.price_details.price", "price.id")
-        self.item: str | None = details.get("subscription_item")
+        self.item: str | None = pick(details, "subscription_item", "parent.subscription_details.subscription_item")
         self.quantity: int = 1 if self.source.get("quantity") is None else self.source["quantity"]
         self.is_proration = bool(details.get("proration"))
         credited = pick(details, "proration_details.credited_items") or {}
@@ -169,6 +179,9 @@ class Line:
         # Equal for the tiers of one price.
         self.charge = (self.number, self.item, self.price, self.starts, self.source["id"] if self.is_proration or not self.item else "")
 
+    def has_box(self, box: int) -> bool:
+        return self.boxes_before <= box < self.boxes_before + self.quantity
+
 
 @dataclass
 class Account:
@@ -178,13 +191,20 @@ class Account:
     subscriptions: dict[str, Object]
     # Oldest first, with all their lines.
     invoices: list[Object]
-    pending_items: list[Object] = field(default_factory=list)
+    # Those that are pending, and those that an invoice has collected. None if the key cannot read them.
+    invoice_items: list[Object] | None = None
+    # The IDs of those that a license has from the handler, and that Stripe has deleted.
+    deleted_items: set[str] = field(default_factory=set)
     # The numbers of the invoices whose money has gone back.
     returned: set[str] = field(default_factory=set)
     # Those of them that were lost in a dispute.
     disputed: set[str] = field(default_factory=set)
     # By the number of an unpaid invoice: whether its payment is processing. An invoice is absent if that is unknown.
     processing: dict[str, bool] = field(default_factory=dict)
+
+    def has_latest_invoice(self, subscription: Object) -> bool:
+        latest = subscription.get("latest_invoice")
+        return not latest or any(it["id"] == latest for it in self.invoices)
 
     def devices(self, subscription: str) -> list[str]:
         invoices = (it for it in reversed(self.invoices) if subscription_of(it) == subscription)
@@ -198,44 +218,61 @@ class Service:
         self.account = account
         self.catalog = catalog
         self.debits: dict[str, list[Line]] = {subscription: [] for subscription in account.subscriptions}
+        # The debits among the invoice items. They count until an invoice has paid for them.
+        self.prorations: dict[str, list[Line]] = {subscription: [] for subscription in account.subscriptions}
         # By charge: each credit, and the boxes that it takes back.
         self.credits: dict[object, list[tuple[Line, range]]] = {}
         self.uncredited = Counter[object]()
-        credits = [line for invoice in account.invoices for line in self.read_invoice(invoice)]
-        for credit in sorted(credits + self.final_credits(), key=lambda it: it.starts):
-            if debit := self.credited_line(credit):
-                left = self.uncredited[debit.charge]
-                self.uncredited[debit.charge] = max(left - credit.quantity, 0)
-                self.credits.setdefault(debit.charge, []).append((credit, range(self.uncredited[debit.charge], left)))
+        self.finalized = {it["id"]: it for it in account.invoices if it["status"] != "draft"}
+        credits = [line for invoice in self.finalized.values() for line in self.read_invoice(invoice)]
+        item_credits = self.read_invoice_items()
+        self.match_credits(credits + self.final_credits(item_credits), self.debits)
+        self.match_credits(item_credits, self.prorations)
 
     def read_invoice(self, invoice: Object) -> list[Line]:
         """Stores its debits, and returns its credits."""
-        if invoice["status"] == "draft":
-            return []
         # A subscription's last credit can be on the invoice of another one.
         lines = [Line(it, invoice, details_of(it).get("subscription") or subscription_of(invoice) or "") for it in invoice["lines"]["data"]]
         for position, line in enumerate((it for it in lines if it.is_debit), 1):
             # Ledgers have these references, so they must never change.
             line.reference = f"{line.number}/{position}" if position > 1 else str(line.number)
-            offer = self.catalog.offer(line.source)
-            if offer and line.subscription in self.debits:
-                items = self.account.subscriptions[line.subscription]["items"]["data"]
-                if offer == Offer() or any(it["price"]["id"] == line.price and is_metered(it) for it in items):
-                    line.quantity = 0 if self.uncredited[line.charge] else 1
-                line.boxes_before = self.uncredited[line.charge]
-                self.uncredited[line.charge] += line.quantity
-                self.debits[line.subscription].append(line)
+            self.add_debit(line, self.debits)
         return [it for it in lines if it.is_credit and it.status != "void"]
 
-    def final_credits(self) -> list[Line]:
-        """The credits for a cancellation or a pause that no invoice has collected. Other pending prorations wait for their invoice."""
-        lines = [Line(it, None, pick(it, "parent.subscription_details.subscription", "subscription")) for it in self.account.pending_items]
-        ends = {key: stopped_at(it) for key, it in self.account.subscriptions.items() if stopped_at(it)}
-        return [it for it in lines if it.is_credit and it.subscription in ends and it.starts > ends[it.subscription] - HOUR]
+    def read_invoice_items(self) -> list[Line]:
+        """Stores the debits among the prorations, and returns the credits."""
+        items = (it for it in self.account.invoice_items or [] if it["proration"])
+        lines = [Line(it, None, subscription_of(it) or "", item_reference(it["id"])) for it in items]
+        for line in (it for it in lines if it.is_debit):
+            self.add_debit(line, self.prorations)
+        return [it for it in lines if it.is_credit]
 
-    def credited_line(self, credit: Line) -> Line | None:
+    def add_debit(self, line: Line, debits: dict[str, list[Line]]) -> None:
+        offer = self.catalog.offer(line.source)
+        if offer and line.subscription in debits:
+            items = self.account.subscriptions[line.subscription]["items"]["data"]
+            if offer == Offer() or any(it["price"]["id"] == line.price and is_metered(it) for it in items):
+                line.quantity = 0 if self.uncredited[line.charge] else 1
+            line.boxes_before = self.uncredited[line.charge]
+            self.uncredited[line.charge] += line.quantity
+            debits[line.subscription].append(line)
+
+    def final_credits(self, item_credits: list[Line]) -> list[Line]:
+        """The pending credits of the subscriptions whose cancellation or pause has one. Others take no paid time before their invoice is paid."""
+        pending = [it for it in item_credits if it.source["invoice"] not in self.finalized]
+        ends = {key: stopped_at(it) for key, it in self.account.subscriptions.items() if stopped_at(it)}
+        credited = {it.subscription for it in pending if it.subscription in ends and it.starts > ends[it.subscription] - HOUR}
+        return [it for it in pending if it.subscription in credited]
+
+    def match_credits(self, credits: list[Line], debits: dict[str, list[Line]]) -> None:
+        for credit in sorted(credits, key=lambda it: it.starts):
+            if debit := self.credited_line(credit, debits.get(credit.subscription, [])):
+                left = self.uncredited[debit.charge]
+                self.uncredited[debit.charge] = max(left - credit.quantity, 0)
+                self.credits.setdefault(debit.charge, []).append((credit, range(self.uncredited[debit.charge], left)))
+
+    def credited_line(self, credit: Line, debits: list[Line]) -> Line | None:
         """Stripe does not always name the line. The credit is then for the price or item that was charged for that time."""
-        debits = self.debits.get(credit.subscription, [])
         debits = [it for it in debits if self.uncredited[it.charge] and credit.starts < it.until <= credit.until + DAY]
         if credit.credited:
             return next((it for it in debits if it.source["id"] in credit.credited), None)
@@ -254,7 +291,7 @@ class Service:
 
     def box_count(self, subscription: str) -> int:
         items = [item_boxes(it, offer) for it, offer in self.items(subscription, 0)]
-        return max([it.boxes_before + it.quantity for it in self.debits[subscription]] + items, default=0)
+        return max([it.boxes_before + it.quantity for it in self.debits[subscription] + self.prorations[subscription]] + items, default=0)
 
     def sells_time(self, subscription: str, box: int) -> bool:
         """Whether the box has, or has had, more than add-ons."""
@@ -270,15 +307,20 @@ class Service:
     def grants(self, subscription: str, box: int, refunded: set[str]) -> list[Grant]:
         """`refunded` has the numbers of the invoices that count as not paid. Their credits do not count either."""
         state = self.account.subscriptions[subscription]
-        lines = [it for it in self.debits[subscription] if it.boxes_before <= box < it.boxes_before + it.quantity]
-        found = [grant for line in lines for grant in self.line_grants(line, box, refunded)] + self.free_grants(state, box)
+        found = [grant for line in self.debits[subscription] if line.has_box(box) for grant in self.line_grants(line, box, refunded)]
+        found += self.proration_grants(state, box, refunded) + self.free_grants(state, box)
         renewing = frozenset(name for _, offer in self.items(subscription, box) for name in offer.entitlements if not has_ended(state))
         return [replace(it, renewing=renewing) for it in found]
 
+    def credited_until(self, line: Line, box: int, refunded: set[str]) -> int:
+        """A credit counts once its invoice is paid. It always counts against a debit on the same invoice."""
+        credits = [it for it, boxes in self.credits.get(line.charge, []) if box in boxes and it.number not in refunded]
+        credits = [it for it in credits if it.status in ("paid", "pending") or it.number == line.number]
+        return min([line.until] + [max(it.starts, line.starts) for it in credits])
+
     def line_grants(self, line: Line, box: int, refunded: set[str]) -> list[Grant]:
         invoice, offer = line.invoice or {}, self.catalog.offer(line.source) or Offer()
-        credits = [it for it, boxes in self.credits.get(line.charge, []) if box in boxes and it.status in ("paid", "pending")]
-        until = min([line.until] + [max(it.starts, line.starts) for it in credits if it.number not in refunded])
+        until = self.credited_until(line, box, refunded)
         paid_at = (pick(invoice, "status_transitions.paid_at") or invoice["created"]) * 1000
         paid = Grant(line.reference, "paid", line.subscription, offer, line.starts, line.until, until, line.number, paid_at)
         state = self.account.subscriptions[line.subscription]
@@ -288,8 +330,7 @@ class Service:
             end = line.until + CHARGE_MARGIN
             return [replace(paid, kind="trial", full_until=end, until=until if paid.is_cut else end, is_replaced=is_replaced)]
 
-        finalized = (pick(invoice, "status_transitions.finalized_at") or invoice["created"]) * 1000
-        limit = min(line.until, due_date(invoice) or max(line.starts, finalized) + PENDING_MAX)
+        limit = min(line.until, due_date(invoice) or max(line.starts, finalized_at(invoice)) + PENDING_MAX)
         pending = replace(paid, reference=f"{line.reference}/pending", kind="pending", full_until=limit, until=line.starts)
         if line.status == "paid":
             return [replace(paid, until=line.starts, is_refunded=True) if line.number in refunded else paid, pending]
@@ -300,10 +341,38 @@ class Service:
             return []
         return [replace(pending, until=min(limit, until), paid_until=until) if is_expected else pending]
 
+    def proration_grants(self, state: Object, box: int, refunded: set[str]) -> list[Grant]:
+        """What a change gives before an invoice has paid for it. It never outlasts the subscription's invoiced time."""
+        subscription = state["id"]
+        lines = [it for it in self.prorations[subscription] if it.has_box(box)]
+        if not lines or not self.account.has_latest_invoice(state):
+            return []
+        invoiced = [grant for it in self.debits[subscription] for grant in self.line_grants(it, it.boxes_before, refunded)]
+        invoiced_until = max((it.until for it in invoiced if it.plays), default=0)
+        found = []
+        for line in lines:
+            end = line.until + CHARGE_MARGIN
+            until = min(self.credited_until(line, box, refunded), invoiced_until)
+            until = min(end if until == line.until else until, self.collected_by(line))
+            offer = self.catalog.offer(line.source) or Offer()
+            found.append(Grant(line.reference, "proration", subscription, offer, line.starts, end, max(until, line.starts)))
+        return found
+
+    def collected_by(self, proration: Line) -> int:
+        """When the payment for a proration is due. It is 0 if none is expected any more."""
+        item = proration.source
+        invoice = self.finalized.get(item["invoice"])
+        if not invoice:
+            is_abandoned = not item["invoice"] and stopped_at(self.account.subscriptions[proration.subscription])
+            return 0 if is_abandoned else proration.until + CHARGE_MARGIN
+        # A change that was invoiced at once plays only as a line of that invoice.
+        has_waited = (invoice["created"] - item["date"]) * 1000 > HOUR
+        return finalized_at(invoice) + CHARGE_MARGIN if has_waited and invoice["status"] not in ("paid", "void") else 0
+
     def free_grants(self, state: Object, box: int) -> list[Grant]:
         """The time of a trial, or before a billing anchor, for which Stripe has issued no invoice."""
-        subscription, latest = state["id"], state.get("latest_invoice")
-        if state["status"].startswith("incomplete") or latest and all(it["id"] != latest for it in self.account.invoices):
+        subscription = state["id"]
+        if state["status"].startswith("incomplete") or not self.account.has_latest_invoice(state):
             return []
         kind: Literal["trial", "anchor"] = "trial" if state.get("trial_end") else "anchor"
         starts = (state["trial_start"] if kind == "trial" else state["start_date"]) * 1000

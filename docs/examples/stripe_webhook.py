@@ -10,6 +10,7 @@ import contextlib
 import json
 import logging
 import os
+import sqlite3
 import ssl
 import sys
 import time
@@ -31,10 +32,10 @@ from stripe_service import DAY, Account, Catalog, Grant, Object, Offer, Service,
 BODY_BYTES_MAX = 1 << 20
 BOXES_MAX = 1000
 CUTS_MAX = 25
-GRACE_MAX = 30 * DAY
 RATE_LIMIT_PAUSES = (0.5, 1, 2, 4, 8)
 INVOICE_EVENTS = ("invoice.finalized", "invoice.paid", "invoice.payment_failed", "invoice.voided")
 SUBSCRIPTION_EVENTS = ("customer.subscription.created", "customer.subscription.updated", "customer.subscription.deleted")
+ITEM_EVENTS = ("invoiceitem.deleted",)
 PAYMENT_EVENTS = ("charge.refunded", "charge.dispute.closed", "payment_intent.processing", "payment_intent.payment_failed")
 log = logging.getLogger("muster")
 # The terminals that paid licenses wait for, by license. It is rebuilt after a restart.
@@ -72,6 +73,10 @@ class Refused(ValueError):
     """muster has refused a request, and a retry would not help."""
 
 
+class IncompleteList(Exception):
+    """A list of all customers' objects could not be read, so a run can compare none of them."""
+
+
 def now() -> int:
     return int(time.time() * 1000)
 
@@ -90,7 +95,7 @@ def call(path: str, **fields: Any) -> Any:
                 text = error.read().decode()
                 if error.code == 401:
                     raise ConnectionError(f"muster does not accept the token in MUSTER_TOKEN_FILE: {text}") from error
-                if error.code < 500 and error.code not in (408, 429) or fields.get("trial") and "feature level" in text:
+                if error.code < 500 and error.code not in (408, 429):
                     raise Refused(text) from error
             log.warning("%s: %s", NODES[0], error)
             NODES.append(NODES.pop(0))
@@ -140,73 +145,126 @@ def read_all(path: str, **query: Any) -> Iterator[Object]:
         query["starting_after"] = page["data"][-1]["id"]
 
 
-def read_if_allowed(permission: str, path: str, **query: Any) -> list[Object] | None:
-    """For a list that needs more than access to subscriptions and invoices. A missing permission is tried again after an hour."""
-    if now() - denied.get(permission, 0) > billing.HOUR:
-        try:
-            return list(read_all(path, **query))
-        except stripe.PermissionError:
-            log.warning("the Stripe key cannot read %s; see docs/reference/stripe.md for what that leaves out", permission)
-            denied[permission] = now()
-    return None
+class Reader:
+    """Reads customers from Stripe, with separate requests for each."""
+
+    def read_list(self, path: str, owner: str, key: str, **query: Any) -> list[Object]:
+        """The objects whose field `owner` has this key."""
+        return list(read_all(path, **query, **{owner: key}))
+
+    def read_if_allowed(self, permission: str, path: str, owner: str, key: str, **query: Any) -> list[Object] | None:
+        """For a list that needs more than access to subscriptions and invoices. A missing permission is tried again after an hour."""
+        if now() - denied.get(permission, 0) > billing.HOUR:
+            try:
+                return self.read_list(path, owner, key, **query)
+            except stripe.PermissionError:
+                log.warning("the Stripe key cannot read %s; see docs/reference/stripe.md for what that leaves out", permission)
+                denied[permission] = now()
+        return None
+
+    def read_payments(self, invoice: Object) -> list[Object]:
+        for permission, expand in [("charges", "data.payment.payment_intent.latest_charge"), ("payment intents", "data.payment.payment_intent")]:
+            if (found := self.read_if_allowed(permission, "invoice_payments", "invoice", invoice["id"], expand=[expand])) is not None:
+                return found
+        return self.read_list("invoice_payments", "invoice", invoice["id"])
+
+    def read_returns(self, payment: Object, reported: Object) -> tuple[int, list[Object]]:
+        """The refunded amount and the lost disputes.
+
+        `reported` is the charge or dispute of a signed event. It counts only where the key cannot read the present state.
+        """
+        intent = pick(payment, "payment.payment_intent.id", "payment.payment_intent")
+        reported = reported if intent and reported.get("payment_intent") == intent else {}
+        charge = pick(payment, "payment.payment_intent.latest_charge")
+        disputes = None
+        if isinstance(charge, dict):
+            disputes = self.read_if_allowed("disputes", "disputes", "charge", charge["id"]) if charge["disputed"] else []
+        else:
+            charge = reported
+        lost = [it for it in ([reported] if disputes is None else disputes) if it.get("status") == "lost"]
+        return charge.get("amount_refunded", 0), lost
+
+    def read_payment_state(self, account: Account, invoice: Object, reported: Object) -> None:
+        if invoice["status"] in ("open", "uncollectible"):
+            payments = [it for it in self.read_payments(invoice) if it["status"] != "paid"]
+            states = ["canceled" if it["status"] == "canceled" else pick(it, "payment.payment_intent.status") for it in payments]
+            if states and all(states):
+                account.processing[billing.number_of(invoice)] = "processing" in states or "succeeded" in states
+        # If the customer's balance has paid most of an invoice, a refund of the rest is a partial one.
+        elif invoice["status"] == "paid" and invoice["amount_paid"] > max(invoice["total"], 0) / 2:
+            payments = [it for it in self.read_payments(invoice) if it["status"] == "paid"]
+            returns = [(it, *self.read_returns(it, reported)) for it in payments]
+            if sum(it["amount_paid"] for it in payments) >= invoice["amount_paid"] and all(billing.is_returned(*it) for it in returns):
+                account.returned.add(billing.number_of(invoice))
+                if any(lost for _, _, lost in returns):
+                    account.disputed.add(billing.number_of(invoice))
+
+    def read_account(self, customer: str, named: str | None, reported: Object) -> Account:
+        subscriptions = {it["id"]: it for it in self.read_list("subscriptions", "customer", customer, status="all")}
+        for subscription in subscriptions.values():
+            if subscription["items"]["has_more"]:
+                subscription["items"]["data"] = list(read_all("subscription_items", subscription=subscription["id"]))
+        account = Account(customer, subscriptions, self.read_list("invoices", "customer", customer)[::-1])
+        for invoice in (it for it in account.invoices if it["status"] != "draft"):
+            if invoice["lines"]["has_more"]:
+                invoice["lines"]["data"] = list(read_all(f"invoices/{invoice['id']}/lines"))
+            is_recent = any(it["period"]["end"] * 1000 + billing.GRACE_MAX > now() for it in invoice["lines"]["data"])
+            if billing.subscription_of(invoice) and (is_recent or billing.number_of(invoice) == named):
+                self.read_payment_state(account, invoice, reported)
+        account.invoice_items = self.read_if_allowed("invoice items", "invoiceitems", "customer", customer)
+        return account
 
 
-def read_payments(invoice: Object) -> list[Object]:
-    for permission, expand in [("charges", "data.payment.payment_intent.latest_charge"), ("payment intents", "data.payment.payment_intent")]:
-        if (found := read_if_allowed(permission, "invoice_payments", invoice=invoice["id"], expand=[expand])) is not None:
-            return found
-    return list(read_all("invoice_payments", invoice=invoice["id"]))
+class BulkReader(Reader):
+    """Reads each list once for all customers, with 100 objects in a request. A temporary file holds them until the run ends."""
+
+    def __init__(self) -> None:
+        self.loaded: set[str] = set()
+        self.database = sqlite3.connect("")
+        self.database.execute("CREATE TABLE objects (list TEXT, key TEXT, object TEXT)")
+        self.database.execute("CREATE INDEX by_key ON objects (list, key)")
+
+    def close(self) -> None:
+        self.database.close()
+
+    def load(self, path: str, owner: str, **query: Any) -> str:
+        """Returns the name of the list in the database."""
+        name = f"{path} {query}"
+        if name not in self.loaded:
+            try:
+                with self.database:
+                    self.database.executemany("INSERT INTO objects VALUES (?, ?, ?)", ((name, it[owner], json.dumps(it)) for it in read_all(path, **query)))
+            except stripe.PermissionError:
+                raise
+            except (ConnectionError, sqlite3.Error, stripe.StripeError) as error:
+                raise IncompleteList(f"cannot list all {path}: {error}") from error
+            self.loaded.add(name)
+        return name
+
+    def read_list(self, path: str, owner: str, key: str, **query: Any) -> list[Object]:
+        rows = self.database.execute("SELECT object FROM objects WHERE list = ? AND key = ? ORDER BY rowid", (self.load(path, owner, **query), key))
+        return [json.loads(text) for (text,) in rows]
+
+    def read_subscriptions(self) -> Iterator[Object]:
+        rows = self.database.execute("SELECT object FROM objects WHERE list = ? ORDER BY rowid", (self.load("subscriptions", "customer", status="all"),))
+        return (json.loads(text) for (text,) in rows)
 
 
-def read_returns(payment: Object, reported: Object) -> tuple[int, list[Object]]:
-    """The refunded amount and the lost disputes.
-
-    `reported` is the charge or dispute of a signed event. It counts only where the key cannot read the present state.
-    """
-    intent = pick(payment, "payment.payment_intent.id", "payment.payment_intent")
-    reported = reported if intent and reported.get("payment_intent") == intent else {}
-    charge = pick(payment, "payment.payment_intent.latest_charge")
-    disputes = None
-    if isinstance(charge, dict):
-        disputes = read_if_allowed("disputes", "disputes", charge=charge["id"]) if charge["disputed"] else []
-    else:
-        charge = reported
-    lost = [it for it in ([reported] if disputes is None else disputes) if it.get("status") == "lost"]
-    return charge.get("amount_refunded", 0), lost
+def is_deleted(item: str) -> bool:
+    try:
+        return bool(read(f"invoiceitems/{item}").get("deleted"))
+    except stripe.InvalidRequestError as error:
+        if error.http_status != 404:
+            raise
+        return True
 
 
-def read_payment_state(account: Account, invoice: Object, reported: Object) -> None:
-    if invoice["status"] in ("open", "uncollectible"):
-        payments = [it for it in read_payments(invoice) if it["status"] != "paid"]
-        states = ["canceled" if it["status"] == "canceled" else pick(it, "payment.payment_intent.status") for it in payments]
-        if states and all(states):
-            account.processing[billing.number_of(invoice)] = "processing" in states or "succeeded" in states
-    # If the customer's balance has paid most of an invoice, a refund of the rest is a partial one.
-    elif invoice["status"] == "paid" and invoice["amount_paid"] > max(invoice["total"], 0) / 2:
-        payments = [it for it in read_payments(invoice) if it["status"] == "paid"]
-        returns = [(it, *read_returns(it, reported)) for it in payments]
-        if sum(it["amount_paid"] for it in payments) >= invoice["amount_paid"] and all(billing.is_returned(*it) for it in returns):
-            account.returned.add(billing.number_of(invoice))
-            if any(lost for _, _, lost in returns):
-                account.disputed.add(billing.number_of(invoice))
-
-
-def read_account(customer: str, named: str | None, reported: Object) -> Account:
-    subscriptions = {it["id"]: it for it in read_all("subscriptions", customer=customer, status="all")}
-    for subscription in subscriptions.values():
-        if subscription["items"]["has_more"]:
-            subscription["items"]["data"] = list(read_all("subscription_items", subscription=subscription["id"]))
-    account = Account(customer, subscriptions, list(read_all("invoices", customer=customer))[::-1])
-    for invoice in (it for it in account.invoices if it["status"] != "draft"):
-        if invoice["lines"]["has_more"]:
-            invoice["lines"]["data"] = list(read_all(f"invoices/{invoice['id']}/lines"))
-        is_recent = any(it["period"]["end"] * 1000 + GRACE_MAX > now() for it in invoice["lines"]["data"])
-        if billing.subscription_of(invoice) and (is_recent or billing.number_of(invoice) == named):
-            read_payment_state(account, invoice, reported)
-    stopped = [it for it in subscriptions.values() if billing.stopped_at(it)]
-    if any(it["status"] == "paused" or billing.period_end(it) > max(now(), billing.stopped_at(it)) for it in stopped):
-        account.pending_items = read_if_allowed("invoice items", "invoiceitems", customer=customer, pending=True) or []
-    return account
+def read_deleted_items(account: Account, found: list[Object]) -> set[str]:
+    """An item that is only missing from the list removes nothing."""
+    if account.invoice_items is None:
+        return set()
+    given = {item for known in found for item in ledger.invoice_items_of(known, now())}
+    return set(filter(is_deleted, given - {it["id"] for it in account.invoice_items}))
 
 
 def read_licenses(service: Service) -> list[Object]:
@@ -313,8 +371,9 @@ class Reconciliation:
         found = read_licenses(service)
         self.account.disputed |= ledger.returned_invoices(found, ledger.DISPUTED)
         refunded = self.account.returned | self.account.disputed | ledger.returned_invoices(found, ledger.REFUNDED)
-        boxes = ledger.find_boxes(service, found)
-        for box in (it for it in boxes if it.members):
+        deleted = self.account.deleted_items = read_deleted_items(self.account, found)
+        boxes = ledger.find_boxes(service, found, now())
+        for box in (it for it in boxes if it.members or it.known and deleted & ledger.invoice_items_of(it.known, now())):
             try:
                 self.update(service, box, refunded)
             except ValueError as error:
@@ -357,10 +416,10 @@ class Reconciliation:
         known = comparison.known
         requests = comparison.requests()
         is_complete = self.send_all(box, known, requests)
-        if not self.is_dry_run and any(it.fields.get("trial") for it in requests):
-            # Below feature level 15, a trial names no plan, so add-ons may have to give its entitlements.
+        if requests and is_complete and not self.is_dry_run:
+            # The timeline now shows which plan goodwill continues, and add-ons may have to give what that lacks.
             requests = Comparison(service, box, refunded, self.named, now()).requests()
-            self.send_all(box, known, [it for it in requests if it.route == "add-ons" and not it.is_cut])
+            is_complete = self.send_all(box, known, [it for it in requests if it.route == "add-ons" and not it.is_cut])
         if is_complete:
             self.given += [(box, it) for it in current if it.offer.is_add_on]
         if box.known and ledger.is_stopped(known) and not any(service.sells_time(*it) for it in box.members):
@@ -428,7 +487,7 @@ def read_catalog() -> Catalog:
 def reconcile(customer: str, subscriptions: set[str], invoice: Object | None = None, reported: Object | None = None) -> None:
     """Fails only for a problem with one of these subscriptions."""
     named = billing.number_of(invoice) if invoice else None
-    account = read_account(customer, named, reported or {})
+    account = Reader().read_account(customer, named, reported or {})
     if not subscriptions <= account.subscriptions.keys() or invoice and all(it["id"] != invoice["id"] for it in account.invoices):
         raise ConnectionError(f"Stripe does not list what the event names for {customer}; check the account and the mode of the key")
     problems = Reconciliation(account, read_catalog(), named).run().problems
@@ -446,7 +505,7 @@ def reconcile_invoice(invoice: Object, reported: Object | None = None) -> None:
 
 def handle(event: Object) -> None:
     kind, subject = event["type"], event["data"]["object"]
-    if kind not in INVOICE_EVENTS + SUBSCRIPTION_EVENTS + PAYMENT_EVENTS:
+    if kind not in INVOICE_EVENTS + SUBSCRIPTION_EVENTS + ITEM_EVENTS + PAYMENT_EVENTS:
         return
     if event.get("livemode") and IS_TEST_KEY:
         raise ConnectionError("the event is from live mode, but the key is for test mode")
@@ -454,17 +513,20 @@ def handle(event: Object) -> None:
         reconcile_invoice(subject)
     elif kind in SUBSCRIPTION_EVENTS:
         reconcile(subject["customer"], {subject["id"]})
+    elif kind in ITEM_EVENTS:
+        if subscription := billing.subscription_of(subject):
+            reconcile(subject["customer"], {subscription})
     elif intent := subject["id" if kind.startswith("payment_intent") else "payment_intent"]:
         for payment in read_all("invoice_payments", payment={"type": "payment_intent", "payment_intent": intent}):
             reconcile_invoice(read(f"invoices/{payment['invoice']}"), subject)
 
 
-def reconcile_all(is_dry_run: bool, cuts_max: int) -> int:
-    """Compares every customer first, and then reads those that differ again and changes them. Returns the exit status."""
+def reconcile_all(lists: BulkReader, is_dry_run: bool, cuts_max: int) -> int:
+    """Compares every customer from the lists first, and then reads those that differ again and changes them. Returns the exit status."""
     catalog = read_catalog()
     customers: dict[str, None] = {}
     listed = set()
-    for subscription in read_all("subscriptions", status="all"):
+    for subscription in lists.read_subscriptions():
         listed.add(subscription["id"])
         if not billing.has_ended(subscription) or billing.period_end(subscription) > now() - ledger.MERGED_AFTER:
             customers[subscription["customer"]] = None
@@ -479,9 +541,9 @@ def reconcile_all(is_dry_run: bool, cuts_max: int) -> int:
                 raise ValueError(problems[0])
             log.error("%s", problems[0])
 
-    def visit(customer: str, **options: Any) -> Reconciliation:
+    def visit(customer: str, reader: Reader, **options: Any) -> Reconciliation:
         try:
-            return Reconciliation(read_account(customer, None, {}), catalog, **options).run()
+            return Reconciliation(reader.read_account(customer, None, {}), catalog, **options).run()
         except (ConnectionError, KeyError, TypeError, ValueError, stripe.StripeError) as error:
             return Reconciliation(Account(customer, {}, []), catalog, problems=[(set(), repr(error))])
 
@@ -494,7 +556,7 @@ def reconcile_all(is_dry_run: bool, cuts_max: int) -> int:
 
     differing, cuts = [], 0
     for customer in customers:
-        result = visit(customer, is_dry_run=True)
+        result = visit(customer, lists, is_dry_run=True)
         cuts += result.cuts
         if result.changes:
             differing.append(customer)
@@ -506,7 +568,7 @@ def reconcile_all(is_dry_run: bool, cuts_max: int) -> int:
     if not is_dry_run:
         cuts = 0
         for customer in differing:
-            result = visit(customer, cuts_max=cuts_max - cuts)
+            result = visit(customer, Reader(), cuts_max=cuts_max - cuts)
             cuts += result.cuts
             report(customer, result)
     print(f"{len(customers)} customers, {len(differing)} differed, {cuts} licenses {'to ' * is_dry_run}cut, {len(problems)} problems")
@@ -567,8 +629,9 @@ def main(arguments: list[str]) -> int:
             parser.error("expected a port alone, or `reconcile` and its options")
         Server(("127.0.0.1", int(options.command)), Handler).serve_forever()
     try:
-        return reconcile_all(options.dry_run, CUTS_MAX if options.confirm is None else options.confirm)
-    except (ConnectionError, ValueError, stripe.StripeError) as error:
+        with contextlib.closing(BulkReader()) as lists:
+            return reconcile_all(lists, options.dry_run, CUTS_MAX if options.confirm is None else options.confirm)
+    except (ConnectionError, IncompleteList, ValueError, stripe.StripeError) as error:
         log.error("nothing was changed: %s", error)
         return 1
 

@@ -70,12 +70,22 @@ class Line:
     def pricing(self):
         return {"type": "price_details", "price_details": {"price": f"price_{self.price}", "product": f"prod_{product_of(self.price)}"}}
 
-    def render_pending(self):
-        return build(
-            "invoiceitem", id=f"ii_{self.id}", amount=self.amount, quantity=self.quantity, proration=True, invoice=None, pricing=self.pricing(),
-            customer=self.subscription.customer, period={"start": self.starts, "end": self.until},
+    def render_item(self):
+        """A proration is an invoice item, before and after an invoice has collected it."""
+        credited = None
+        if self.debit and self.subscription.mode == "flexible":
+            if self.debit.invoice and self.debit.invoice is not self.invoice:
+                details = {"invoice": self.debit.invoice.id, "invoice_line_items": [self.debit.id]}
+                credited = {"type": "invoice_line_items", "invoice_line_item_details": details}
+            else:
+                credited = {"type": "invoice_item", "invoice_item": f"ii_{self.debit.id}"}
+        item = build(
+            "invoiceitem", id=f"ii_{self.id}", amount=self.amount, quantity=self.quantity, proration=True, pricing=self.pricing(),
+            customer=self.subscription.customer, invoice=self.invoice and self.invoice.id, date=self.starts,
+            period={"start": self.starts, "end": self.until},
             parent={"type": "subscription_details", "subscription_details": {"subscription": self.subscription.id, "subscription_item": self.item}},
         )
+        return {**item, "proration_details": {"credited_items": credited}}
 
 
 class Invoice:
@@ -267,6 +277,14 @@ class Subscription:
             invoice = self.invoice([]) if proration == "always_invoice" and self.pending else None
         self.emit("updated")
         return invoice
+
+    def prorations(self):
+        return [line for invoice in self.invoices for line in invoice.lines if line.is_proration] + self.pending
+
+    def delete_pending(self):
+        for line in self.pending:
+            self.stripe.emit("invoiceitem.deleted", self, line.render_item())
+        self.pending = []
 
     def cancel(self, prorate=False, invoice_now=True, reason="cancellation_requested"):
         self.ended_at, self.reason = self.stripe.now, reason

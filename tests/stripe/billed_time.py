@@ -175,6 +175,86 @@ def test_an_invoice_with_time_to_pay_plays_until_it_is_overdue(s):
     s.expect_on(40, BASIC, BASIC)
 
 
+def test_a_proration_plays_until_its_invoice_is_overdue(s):
+    paid, declined = s.subscribe(), s.subscribe(device=s.other, customer="declined", mode="flexible")
+    by_hand = s.subscribe(device=s.third, customer="by hand")
+    s.go(10)
+    declined.payment, by_hand.payment = "declined", "invoice"
+    for subscription in (paid, declined, by_hand):
+        subscription.update({"base": "sports", "pack": "football"}, "create_prorations")
+    upgraded = SPORTS | FOOTBALL
+    s.expect(upgraded, upgraded, upgraded)
+    assert "0 differed" in s.run()
+    # The invoices are still drafts.
+    s.go(30, hours=0.5)
+    s.expect(upgraded, upgraded, upgraded)
+    s.expect_on(36, upgraded, upgraded, upgraded)
+    s.expect_on(37, upgraded, NOTHING, upgraded)
+    assert "0 differed" in s.run()
+
+
+def test_a_proration_ends_with_a_downgrade(s):
+    subscriptions = [s.subscribe("basic_year"), s.subscribe("basic_year", s.other, "flexible", mode="flexible")]
+    for day, price, service in [(10, "sports_year", SPORTS), (20, "basic_year", BASIC), (30, "sports_year", SPORTS), (40, "basic_year", BASIC)]:
+        s.go(day)
+        for subscription in subscriptions:
+            subscription.update(price, "create_prorations")
+        s.expect(service, service)
+    # The invoice that collects them does not bring the upgrade back while it is open.
+    subscriptions[0].payment = "invoice"
+    subscriptions[0].invoice([])
+    s.expect(BASIC, BASIC)
+    assert "0 differed" in s.run()
+
+
+def test_a_proration_ends_when_it_is_deleted(s):
+    subscription = s.subscribe("basic_year", f"{s.device},{s.other}")
+    pack = s.subscribe("basic_year", s.third, "pack")
+    s.go(10)
+    subscription.update(("sports_year", 2), "create_prorations")
+    pack.update({"base": "basic_year", "pack": "football_year"}, "create_prorations")
+    s.expect(SPORTS, SPORTS, BASIC | FOOTBALL)
+    # An item or an invoice that is only missing from a list removes nothing.
+    for Api.hidden in [{f"ii_{it.id}" for it in subscription.pending + pack.pending}, {it.id for it in s.stripe.invoices}]:
+        assert "0 differed" in s.run()
+    Api.hidden = frozenset()
+    s.go(20)
+    pack.delete_pending()
+    s.expect(SPORTS, SPORTS, BASIC)
+    subscription.update("basic_year", "none")
+    subscription.delete_pending()
+    s.lose_events()
+    s.run()
+    s.expect(BASIC, NOTHING, BASIC)
+    assert "0 differed" in s.run()
+
+
+def test_a_proration_plays_only_while_its_subscription_is_paid_for(s):
+    refunded, unpaid = s.subscribe("basic_year"), s.subscribe("basic_year", s.other, "unpaid", payment="declined")
+    debited = s.subscribe("basic_year", s.third, "debited", payment=("debit", 25))
+    s.go(10)
+    for subscription in (refunded, unpaid, debited):
+        subscription.update("sports_year", "create_prorations")
+    s.expect(SPORTS, NOTHING, SPORTS)
+    refunded.invoices[0].refund()
+    s.expect_on(21, NOTHING, NOTHING, NOTHING)
+    s.expect_on(25, NOTHING, NOTHING, SPORTS)
+
+
+def test_a_proration_ends_with_its_subscription(s):
+    cancelled, paused = s.subscribe("basic_year"), s.subscribe("basic_year", s.other, "paused", mode="flexible")
+    credited = s.subscribe("basic_year", s.third, "credited")
+    s.go(10)
+    for subscription in (cancelled, paused, credited):
+        subscription.update("sports_year", "create_prorations")
+    s.go(20)
+    s.expect(SPORTS, SPORTS, SPORTS)
+    cancelled.cancel()
+    paused.pause()
+    credited.cancel(prorate=True, invoice_now=False)
+    s.expect(BASIC, NOTHING, NOTHING)
+
+
 def test_each_box_has_a_license(s):
     subscription = s.subscribe({"base": ("basic", 2), "pack": ("football", 1)}, f"{s.device}, {s.other}")
     s.expect(BASIC | FOOTBALL, BASIC)
@@ -220,6 +300,26 @@ def test_a_debit_plays_while_it_is_processing(s):
     s.expect_on(39, BASIC)
 
 
+def test_goodwill_after_a_lapse_gives_what_was_ordered(s):
+    subscription = s.subscribe("movies")
+    s.go(10)
+    subscription.update("sports")
+    subscription.cancel()
+    s.expect_on(40, NOTHING)
+    s.subscribe("sports", payment=("debit", 10))
+    s.deliver()
+    assert harness.plays(s.device) >= SPORTS
+
+
+def test_goodwill_from_the_grace_period_ends_with_a_downgrade(s):
+    subscription = s.subscribe("sports")
+    subscription.payment = ("debit", 3)
+    s.expect_on(30, SPORTS)
+    s.expect_on(35, SPORTS)
+    subscription.update("basic")
+    s.expect(BASIC)
+
+
 def test_the_status_active_alone_grants_nothing(s):
     subscription = s.subscribe(payment="declined")
     with patch.object(subscription, "status", lambda: "active"):
@@ -251,21 +351,6 @@ def test_the_trial_rules_see_a_trial(s):
         s.expect(BASIC)
         s.go(number * 3 + 3)
     assert any("trial-chain" in it and s.device in it for it in map(str, harness.muster("admin", "/v1/flags")["flags"]))
-
-
-def test_a_trial_plays_below_level_15(s):
-    def older_node(request, **options):
-        if b'"trial"' in (request.data or b""):
-            raise harness.refusal(request, *answer)
-        return urlopen(request, **options)
-
-    urlopen = harness.handler.urllib.request.urlopen
-    for device, answer in [(s.device, (400, "unknown field `trial`")), (s.other, (503, "a trial requires feature level 15"))]:
-        with patch("urllib.request.urlopen", older_node):
-            s.subscribe("sports", device, trial=14, payment="declined")
-            s.deliver()
-    s.expect_on(13, SPORTS, SPORTS)
-    s.expect_on(14, NOTHING, NOTHING)
 
 
 def test_an_anchor_plays_without_an_invoice(s):

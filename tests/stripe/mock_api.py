@@ -105,7 +105,10 @@ class Api(BaseHTTPRequestHandler):
                 return page([it for it in found if it.finalized and it.amount_due], lambda it: it.render_payment(expand), lambda it: f"inpay_{it.id}")
             case ["disputes"]:
                 return page(where([it for invoice in account.invoices[::-1] for it in invoice.disputes], "charge", lambda it: it["charge"]), dict, lambda it: it["id"])
-            case ["invoiceitems"] if query.pop("pending") == "true":
-                found = where([it for each in account.subscriptions for it in each.pending][::-1], "customer", lambda it: it.subscription.customer)
-                return page(found, lambda it: it.render_pending(), lambda it: f"ii_{it.id}")
+            case ["invoiceitems"]:
+                found = where(account.subscriptions, "customer", lambda it: it.customer)
+                found = sorted((it for each in found for it in each.prorations()), key=lambda it: -it.starts)
+                return page(where(found, "pending", lambda it: json.dumps(not it.invoice)), lambda it: it.render_item(), lambda it: f"ii_{it.id}")
+            case ["invoiceitems", key]:
+                return one((it for each in account.subscriptions for it in each.prorations()), key.removeprefix("ii_")).render_item()
         raise Failure(404, f"no such route: {path}")

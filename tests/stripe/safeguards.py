@@ -1,6 +1,7 @@
 """What the handler must leave alone, its runs over all subscriptions, and its errors."""
 
 import hashlib
+import math
 import os
 import time
 from unittest.mock import patch
@@ -257,6 +258,59 @@ def test_an_import_is_not_counted_twice(s):
     s.expect_on(75, BASIC)
 
 
+def import_subscription(s, device):
+    """Imports it on day 10. An export rounds the end up to a whole day."""
+    subscription = s.subscribe("basic", device, f"imported{len(s.stripe.subscriptions)}{s.customer[-8:]}")
+    s.stripe.later(10 * DAY, lambda: s.import_license(30.5, reference=subscription.id, customer=subscription.customer, device=device))
+    return subscription
+
+
+def test_imported_time_ends_with_a_refund(s):
+    refunded, lost, released = (import_subscription(s, it) for it in (s.device, s.other, s.third))
+    s.go(10, deliver=False)
+    s.lose_events()
+    lost.invoices[0].dispute()
+    s.lose_events()
+    refunded.invoices[0].refund()
+    s.expect(NOTHING, BASIC, BASIC)
+    assert "1 licenses cut" in s.run()
+    Api.permissions = RELEASED_PERMISSIONS
+    released.invoices[0].refund()
+    s.expect(NOTHING, NOTHING, NOTHING)
+    assert "0 differed" in s.run()
+    # The fraud rules count one refund, and support can undo it.
+    (payment,) = s.license()["payments"]
+    harness.support(s.device, "undo", change=payment["refund_index"])
+    s.repeat_events()
+    s.expect(BASIC, NOTHING, NOTHING)
+    s.expect_on(31, BASIC, BASIC, BASIC)
+
+
+def test_imported_time_ends_with_a_credit(s):
+    cancelled, downgraded, upgraded = (import_subscription(s, it) for it in (s.device, s.other, s.third))
+    s.go(10, deliver=False)
+    s.lose_events()
+    s.go(15)
+    cancelled.cancel(prorate=True)
+    downgraded.update("movies_year")
+    upgrade = upgraded.update("sports")
+    s.expect(NOTHING, MOVIES, SPORTS)
+    assert not harness.license_on(s.third)["payments"][0]["refunded"]
+    downgraded.invoices[-1].refund()
+    upgrade.refund()
+    s.expect(NOTHING, BASIC, BASIC)
+    assert "0 differed" in s.run()
+
+
+def test_imported_time_stays_after_the_refund_of_an_earlier_invoice(s):
+    subscription = s.subscribe()
+    s.go(45, deliver=False)
+    s.lose_events()
+    s.import_license(60, reference=subscription.id)
+    subscription.invoices[0].refund()
+    s.expect_on(59, BASIC)
+
+
 def test_an_erased_customer_gets_only_what_is_paid(s):
     subscription = s.subscribe()
     s.go(1)
@@ -340,16 +394,39 @@ def test_a_lost_dispute_has_its_own_reason(s):
     s.expect(BASIC | FOOTBALL)
 
 
-def test_a_run_reads_every_page(s):
+def test_a_run_reads_every_page_and_only_the_customers_that_differ(s):
     """STRIPE_MANY sets the number of subscriptions, and prints how long the runs take."""
     count = int(os.environ.get("STRIPE_MANY", "105"))
-    s.subscribe()
+    first = s.subscribe("basic_year")
     for number in range(count - 1):
-        s.subscribe(device="", customer=f"page{number}")
+        s.subscribe("basic_year", device="", customer=f"page{number}")
     s.lose_events()
-    for differing in (count, 0):
-        started, requests = time.monotonic(), Api.requests
+
+    def expect_run(differing):
+        started, before = time.monotonic(), Api.requests
         assert f"{count} customers, {differing} differed" in s.run()
+        requests = Api.requests - before
         if "STRIPE_MANY" in os.environ:
-            os.write(2, f"{differing} differed: {time.monotonic() - started:.1f} s, {Api.requests - requests} requests to Stripe\n".encode())
+            os.write(2, f"{differing} differed: {time.monotonic() - started:.1f} s, {requests} requests to Stripe\n".encode())
+        # The pages of subscriptions, invoices and payments, and one of invoice items. A customer needs one of each.
+        assert requests == 3 * math.ceil(count / 100) + 1 + 4 * differing, requests
+
+    expect_run(count)
+    expect_run(0)
     s.expect(BASIC)
+    # Stripe keeps its events for only 30 days.
+    first.invoices[0].refund()
+    s.lose_events()
+    s.go(40)
+    expect_run(1)
+    s.expect(NOTHING)
+
+
+def test_a_run_changes_nothing_if_a_list_is_incomplete(s):
+    for number in range(3):
+        s.subscribe(device="", customer=f"unlisted{number}")
+    s.subscribe()
+    s.lose_events()
+    Api.fails, before = lambda path, query: path == ["invoice_payments"], Api.requests
+    s.run(status=1)
+    assert s.licenses() == [] and Api.requests - before <= 4, Api.requests - before

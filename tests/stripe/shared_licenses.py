@@ -18,10 +18,20 @@ def create_dealer(name):
 
 
 def prepay(s, days, card="card"):
-    """Gives the first terminal a dealer's license with a fixed period, as a card does. These terminals cannot enter a code."""
+    """Gives the first terminal a dealer's license with a fixed period. These terminals cannot enter a code."""
     create_dealer("north")
     known = harness.muster("dealer", "/v2/licenses", reference=f"{card} {s.customer}", customer="a buyer", plan="basic", reseller="north")["license"]
     harness.muster("dealer", f"/v2/licenses/{known['license']}/payments", reference="card", until=s.millis(days))
+    harness.muster("support", f"/v2/licenses/{known['license']}/device", device=s.device)
+
+
+def redeem_card(s, days, reseller):
+    """Gives the first terminal a license whose only payment is a code, and which has the Stripe customer."""
+    plan = {"name": "basic", "entitlements": sorted(BASIC), "term_seconds": days * DAY, "lease_seconds": DAY}
+    (code,) = harness.muster("admin", "/v1/codes", plan=plan, reseller=reseller, count=1, reason=None)["codes"]
+    fields = {"reference": f"card {s.customer}", "customer": f"cus_{s.customer}", "plan": "basic", "reseller": reseller}
+    known = harness.muster("admin", "/v2/licenses", **fields)["license"]
+    harness.muster("support", f"/v2/licenses/{known['license']}/top-up", code=code)
     harness.muster("support", f"/v2/licenses/{known['license']}/device", device=s.device)
 
 
@@ -55,7 +65,6 @@ def expect_dealer_has_no_access(s, subscription):
     known = s.license()
     for route, fields in [("refunds", {"reference": subscription.invoices[0].number}), ("holds", {"name": "unpaid"})]:
         assert harness.muster("dealer", f"/v2/licenses/{known['license']}/{route}", 409, **fields)["reason"] == "unknown_license"
-    harness.muster("dealer", f"/v1/licenses/{known['license']}/suspend", 403, by="the dealer")
     assert s.license()["changes"] == known["changes"]
 
 
@@ -168,6 +177,32 @@ def test_shared_prepaid_time_follows_the_subscription(s):
     s.repeat_events()
     subscription.cancel()
     s.expect_on(29, SPORTS)
+    s.expect_on(59, BASIC)
+    s.expect_on(60, NOTHING)
+
+
+def test_shared_card_of_the_customer_waits_during_the_subscription(s):
+    redeem_card(s, 30, "direct")
+    s.go(10)
+    subscription = s.subscribe("sports")
+    s.expect(SPORTS)
+    assert len(s.licenses()) == 1 and "0 differed" in s.run()
+    s.go(45)
+    subscription.cancel()
+    s.expect_on(69, SPORTS)
+    s.expect_on(89, BASIC)
+    s.expect_on(90, NOTHING)
+
+
+def test_shared_card_of_a_dealer_waits_once_it_is_converted(s):
+    create_dealer("north")
+    redeem_card(s, 30, "north")
+    s.go(10)
+    subscription = s.subscribe("sports")
+    follow_advice_for_plan(s, subscription)
+    expect_dealer_has_no_access(s, subscription)
+    subscription.cancel()
+    s.expect_on(39, SPORTS)
     s.expect_on(59, BASIC)
     s.expect_on(60, NOTHING)
 

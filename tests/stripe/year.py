@@ -17,6 +17,25 @@ SEEDS = [int(it) for it in os.environ.get("STRIPE_SEEDS", "2,3,5").split(",")]
 PAYMENTS = ["card"] * 6 + [("declined", 3), ("declined", 12), "declined", ("debit", 10), ("debit", 25), ("failing debit", 6)]
 
 
+def billed_until(line):
+    """The end of what an invoice's line gives, or 0."""
+    invoice = line.invoice
+    credits = [it for it in line.credits if it.invoice is invoice or it.invoice and it.invoice.status == "paid" and not it.invoice.is_returned]
+    until = min([line.until] + [it.starts for it in credits])
+    if invoice.status == "paid":
+        return 0 if invoice.is_returned or line.is_trial else until
+    return min(until, invoice.finalized + 21 * DAY) if invoice.intent_status == "processing" else 0
+
+
+def prorated_until(line):
+    """The end of what a proration gives before an invoice has paid for it, or 0. The subscription's other time must be billed."""
+    invoice, subscription = line.invoice, line.subscription
+    if invoice and (invoice.status in ("paid", "void") or invoice.created == line.starts) or not invoice and subscription.ended_at:
+        return 0
+    billed = max((billed_until(it) for each in subscription.invoices for it in each.lines if it.amount >= 0), default=0)
+    return min([line.until, billed, invoice and invoice.finalized or line.until] + [it.starts for it in line.credits])
+
+
 class Customer:
     def __init__(self, stripe, seed, twin):
         self.stripe, self.name, self.chance = stripe, f"{seed}x{twin}", random.Random(seed)
@@ -87,6 +106,8 @@ class Customer:
         """The oracle: what must play, and what may. It reads the account's own books, and none of the API's objects."""
         now = self.stripe.now
         paid, provisional, in_grace, earlier, subscribed = set(), set(), set(), set(), set()
+        # The prorations whose invoice is late. They give no grace period, but last through that of paid time.
+        late = set()
         for subscription in self.subscriptions:
             if not subscription.ended_at:
                 subscribed |= {product_of(price) for price, quantity in subscription.items.values() if box < quantity}
@@ -94,14 +115,19 @@ class Customer:
                 provisional |= {product_of(price) for price, quantity in subscription.free_items.values() if box < quantity}
             for invoice in subscription.invoices:
                 for line in (it for it in invoice.lines if it.amount >= 0 and box < it.quantity and it.starts <= now):
-                    product = product_of(line.price)
-                    until = min([line.until] + [it.starts for it in line.credits if it.invoice and it.invoice.status == "paid" and not it.invoice.is_returned])
+                    product, until = product_of(line.price), billed_until(line)
                     earlier.add(product)
-                    if invoice.status == "paid" and not invoice.is_returned and not line.is_trial:
+                    if invoice.status == "paid":
                         if now < until + GRACE:
                             (paid if now < until else in_grace).add(product)
-                    elif invoice.intent_status == "processing" and now < min(until, invoice.finalized + 21 * DAY):
+                    elif now < until:
                         provisional.add(product)
+            for line in (it for it in subscription.prorations() if it.amount >= 0 and box < it.quantity):
+                product, until = product_of(line.price), prorated_until(line)
+                if line.starts < until:
+                    earlier.add(product)
+                    if now < until + GRACE:
+                        (provisional if now < until else late).add(product)
             earlier |= {product_of(price) for price, quantity in subscription.free_items.values() if box < quantity}
 
         def entitlements(products):
@@ -111,12 +137,13 @@ class Customer:
             return bool(products & harness.PLANS.keys())
 
         must = paid | provisional
+        extra = entitlements(late) & entitlements(subscribed)
         if has_plan(paid):
-            return entitlements(must), entitlements(must) | entitlements(in_grace) & entitlements(subscribed)
+            return entitlements(must), entitlements(must) | entitlements(in_grace) & entitlements(subscribed) | extra
         if has_plan(provisional):
             # Unpaid time continues the license's last plan.
-            return entitlements(must), entitlements(must | in_grace | earlier - {"football"})
-        return set(), entitlements(must | in_grace) if has_plan(in_grace) and has_plan(subscribed) else set()
+            return entitlements(must), entitlements(must | in_grace | earlier - {"football"}) | extra
+        return set(), entitlements(must | in_grace) | extra if has_plan(in_grace) and has_plan(subscribed) else set()
 
 
 def main():

@@ -211,7 +211,7 @@ def case_restore_after_jump(released=None):
     until("the harm is reported", lambda: has_issue("LICENSES_ENDED_EARLY"))
     assert subprocess.call(["muster", "status"], stdout=subprocess.DEVNULL) != 0
     rebooted.stop()
-    renewed = muster(f"license renew {rebooted.license} --days 30 --reason test")["license"]["expires"]
+    renewed = muster(f"license pay {rebooted.license} --reference 1 --credit 30d --reason test")["license"]["term"]["ends"]
     muster("token create --name shop --role shop --until 90d --reason test")
     assert round((renewed - node_status()["stamp"]) / 1000 / DAY) == 30
 

@@ -79,7 +79,7 @@ def slow_case_license_ends_in_standby():
     terminal.activate()
     license = re.findall(r"lic_\w+", shell(f"muster device show {terminal.device}"))[0]
     with terminal.standby():
-        muster(f"license cancel {license} --now --reason test")
+        muster(f"license cancellation {license} --now --reason test")
         time.sleep(190)
     report_time("showing the reason", until("it is shown", lambda: terminal.state()["reason"] == "cancelled"), 5)
 

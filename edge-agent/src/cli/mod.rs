@@ -136,7 +136,8 @@ async fn redeem(config: &Config, wanted: &ActivateArgs, output: Output) -> Resul
         ActivationOutcome::Refused { reason } if reason == RejectionReason::CodeRefused.as_str() => {
             // The cluster returns the same error for every cause, to prevent code enumeration.
             let why = "the code is unknown, void or already used (a top-up code can be used only once), or it is \
-                       not a top-up code and this terminal already has a license";
+                       not a top-up code and this terminal already has a license. While the license is on hold, \
+                       a code stays unused: pay the open invoice, or contact support";
             Err(Failure::new(exit::REFUSED, format!("{reason}: {why}")))
         }
         ActivationOutcome::Refused { reason } => Err(Failure::new(exit::REFUSED, reason)),

@@ -104,6 +104,9 @@ pub struct ImportLicenses {
     /// Change nothing, and return the result that each row would have by itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub validate_only: bool,
+    /// Change plans and holds even if the rows seem to be older than those of an earlier import.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_older: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 200)]
     pub by: Option<String>,

@@ -39,6 +39,9 @@ pub struct BulkChangeDecision {
     pub reason: String,
 }
 
+/// The `reason` of the refusal with which a node pauses a large undo. Repeating the request continues it.
+pub const UNDO_UNFINISHED: &str = "undo_unfinished";
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = LargeChangeDone)]
 pub struct BulkChangeDone {

@@ -332,42 +332,13 @@ endpoints! {
         LICENSES: get "/v1/licenses" ?LicenseQuery -> LicensePage, OrSales(Read), Closed, Small;
         /// Returns a license with its state and change history.
         SHOW_LICENSE: get "/v1/licenses/{id}" ["id": LicenseId] -> LicenseView, OrSales(Read), Closed, Small;
-        /// Cancels a license now or on a given date. With its next verdict, the device deletes its token or receives
-        /// one that expires on that date. It can redeem another code afterwards.
-        CANCEL_LICENSE: post "/v1/licenses/{id}/cancel" ["id": LicenseId] (CancelLicense) -> LicenseDone, Only(License), Closed, Small + deprecated;
         /// Ends a license now, and converts its remaining paid time to a new code with the same plan and reference.
-        CONVERT_LICENSE_TO_CODE: post "/v1/licenses/{id}/convert-to-code" ["id": LicenseId] (ReissueLicense) -> LicenseDone, Only(License), Closed, Small + deprecated;
-        /// Pauses a license until a given date. It resumes automatically, and its end date is extended by the length
-        /// of the pause. A second pause replaces the date.
-        PAUSE_LICENSE: post "/v1/licenses/{id}/pause" ["id": LicenseId] (PauseLicense) -> LicenseDone, Only(License), Closed, Small + deprecated;
-        /// Changes a license's plan and entitlements, now or on a given date. The end date is unchanged. This
-        /// replaces any scheduled plan change.
-        CHANGE_PLAN: post "/v1/licenses/{id}/plan" ["id": LicenseId] (ChangePlan) -> LicenseDone, Only(License), Closed, Small + deprecated;
+        CONVERT_LICENSE_TO_CODE: post "/v1/licenses/{id}/convert-to-code" ["id": LicenseId] (ReissueLicense) -> LicenseDone, Only(License), Closed, Small;
         /// Sets or erases the reference of a license, such as an order number.
         REFER_TO_LICENSE: post "/v1/licenses/{id}/reference" ["id": LicenseId] (ReferToLicense) -> Done, OrSales(Name), Closed, Small;
         /// Issues a new code for the same license and device, for example after a card was lost. The previous code is
         /// voided. Codes are sent in plain text over TLS; the log stores only their keyed digests.
-        REISSUE_LICENSE: post "/v1/licenses/{id}/reissue" ["id": LicenseId] (ReissueLicense) -> LicenseDone, Only(License), Closed, Small + deprecated;
-        /// Renews a license by setting a later end date. An expired license becomes active again, and a cancellation
-        /// is undone. `warning` is set if the new end date is earlier than the one that was paid for.
-        RENEW_LICENSE: post "/v1/licenses/{id}/renew" ["id": LicenseId] (RenewLicense) -> LicenseDone, Only(License), Closed, Small + deprecated,
-            header("Muster-Unchanged-Since" = Option<u64>, Header, description = "Reject the request if the license changed after this log index");
-        /// Resumes a suspended license, whatever caused the suspension. A pause ends early, and the license's end
-        /// date moves earlier by the unused part of the pause.
-        RESUME_LICENSE: post "/v1/licenses/{id}/resume" ["id": LicenseId] (SwitchLicense) -> LicenseDone, Only(License), Closed, Small + deprecated;
-        /// Suspends a license. No lease is granted until it is resumed, and the device deletes its token with its
-        /// next verdict. `token` shows how long the device can keep working if it receives none.
-        SUSPEND_LICENSE: post "/v1/licenses/{id}/suspend" ["id": LicenseId] (SwitchLicense) -> LicenseDone, Only(License), Closed, Small + deprecated;
-        /// Redeems any unused code to add its term to a license. The license keeps its plan. A cancellation is
-        /// undone, and the term is added to the end date that was paid for.
-        TOP_UP_LICENSE: post "/v1/licenses/{id}/top-up" ["id": LicenseId] (UseCode) -> LicenseDone, Only(License), Closed, Small + deprecated;
-        /// Transfers a license to another device, for example after a hardware replacement. The previous device is
-        /// left without a license, and is not flagged if it presents its code again. It deletes its token with its
-        /// next verdict; `token` shows how long it can keep working if it receives none.
-        TRANSFER_LICENSE: post "/v1/licenses/{id}/transfer" ["id": LicenseId] (TransferLicense) -> LicenseDone, Only(License), Closed, Small + deprecated;
-        /// Undoes one change to a license's end date, plan or suspension. A top-up code becomes unused again, and a
-        /// code created by a conversion is voided.
-        UNDO_LICENSE_CHANGE: post "/v1/licenses/{id}/undo" ["id": LicenseId] (UndoLicenseChange) -> LicenseDone, Only(License), Closed, Small + deprecated;
+        REISSUE_LICENSE: post "/v1/licenses/{id}/reissue" ["id": LicenseId] (ReissueLicense) -> LicenseDone, Only(License), Closed, Small;
         /// Sets or erases an individual reference for each of several codes or licenses.
         SET_REFERENCES: post "/v1/references" (SetReferences) -> RowsDone, OrSales(Name), Closed, BySize;
         /// Lists resellers, with the number of issued, used and voided codes. A reissued code counts once.

@@ -38,58 +38,16 @@ pub struct TokenLeft {
     pub until: Timestamp,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct TransferLicense {
-    /// The device that currently has the license. If another device has it, nothing is changed.
-    pub from: DeviceId,
-    pub to: DeviceId,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 200)]
-    pub by: Option<String>,
-    #[schema(min_length = 1, max_length = 200)]
-    pub reason: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct RenewLicense {
-    /// The new end date, in milliseconds since 1970 or RFC 3339, not before the current one; 0 means no
-    /// expiry. It is an absolute time, so repeating the request renews only once.
-    #[serde(deserialize_with = "moment::read")]
-    pub expires: Timestamp,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 200)]
-    pub by: Option<String>,
-    #[schema(min_length = 1, max_length = 200)]
-    pub reason: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct CancelLicense {
-    /// When the license ends, in milliseconds since 1970 or RFC 3339, not after its current end. If omitted
-    /// or in the past, it ends now. A time up to 24 hours after the current end is treated as that end.
-    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::given")]
-    pub ends: Option<Timestamp>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 200)]
-    pub by: Option<String>,
-    #[schema(min_length = 1, max_length = 200)]
-    pub reason: String,
-}
-
 /// Changes to multiple licenses, such as those from a billing run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeLicenses {
     #[schema(min_items = 1, max_items = 1000)]
     pub changes: Vec<LicenseRow>,
-    /// Use the operations of API version 2, which keep credit, other holds and cancellations: `renew` records a period, `pause`
-    /// adds a pause, and `suspend` and `resume` place and lift only `hold`.
+    /// Has no effect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub use_ledger: bool,
-    /// With `use_ledger`: the name of a hold. Defaults to `unpaid`.
+    /// The hold that `suspend` places and `resume` lifts. Defaults to `unpaid`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -104,7 +62,8 @@ pub struct ChangeLicenses {
 pub struct LicenseRow {
     pub license: LicenseId,
     pub action: LicenseAction,
-    /// Same as `expires` for `renew`, `ends` for `cancel`, and `until` for `pause`.
+    /// For `renew`, the end of the payment, or 0 for none. For `cancel`, when service ends, or now if it is omitted. For `pause`,
+    /// when service resumes.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::given")]
     pub ends: Option<Timestamp>,
     /// For `change_plan`: the name of a plan that codes were issued with. It takes effect immediately.

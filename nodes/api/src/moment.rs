@@ -7,11 +7,7 @@ use serde::Deserializer;
 use serde::de::{Error, Visitor};
 use std::fmt;
 
-pub(crate) fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Timestamp, D::Error> {
-    from.deserialize_any(TimeVisitor)?.ok_or_else(|| D::Error::custom(format_args!("expected {EXPECTED}")))
-}
-
-/// Like [`read`], but returns `None` for `null`.
+/// Returns `None` for `null`.
 pub(crate) fn given<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Timestamp>, D::Error> {
     from.deserialize_any(TimeVisitor)
 }
@@ -80,13 +76,11 @@ fn written(text: &str) -> Option<Timestamp> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::RenewLicense;
     use proptest::prelude::*;
     use serde_json::{Value, json};
 
-    fn renewed(expires: &Value) -> Result<u64, String> {
-        let request = serde_json::from_value::<RenewLicense>(json!({ "expires": expires, "reason": "paid" }));
-        request.map(|request| request.expires.as_millis()).map_err(|error| error.to_string())
+    fn millis_of(expires: &Value) -> Result<u64, String> {
+        given(expires).map(|time| time.unwrap().as_millis()).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -99,11 +93,11 @@ mod tests {
             json!("2027-01-15 08:00:00"),
         ];
         for time in same {
-            assert_eq!(renewed(&time), Ok(1_800_000_000_000), "{time}");
+            assert_eq!(millis_of(&time), Ok(1_800_000_000_000), "{time}");
         }
-        assert_eq!(renewed(&json!("2027-01-15")), Ok(1_799_971_200_000));
-        for wrong in [json!("15.1.2027"), json!("08:00:00"), json!("1969-12-31"), json!(null), json!(1.5)] {
-            let refused = renewed(&wrong).expect_err("no time");
+        assert_eq!(millis_of(&json!("2027-01-15")), Ok(1_799_971_200_000));
+        for wrong in [json!("15.1.2027"), json!("08:00:00"), json!("1969-12-31"), json!(1.5)] {
+            let refused = millis_of(&wrong).expect_err("no time");
             assert!(refused.contains("2028-12-31T00:00:00Z"), "{wrong}: {refused}");
         }
     }
@@ -111,7 +105,7 @@ mod tests {
     proptest! {
         #[test]
         fn every_time_format_in_responses_parses_back(millis in 0..253_402_300_800_000_u64) {
-            prop_assert_eq!(renewed(&json!(Timestamp::from_millis(millis).to_string())), Ok(millis));
+            prop_assert_eq!(millis_of(&json!(Timestamp::from_millis(millis).to_string())), Ok(millis));
         }
     }
 }

@@ -122,8 +122,7 @@ pub struct VoidSale {
     /// The complete reference. Case-insensitive.
     #[schema(min_length = 1, max_length = 64)]
     pub reference: String,
-    /// A license that has other payments is not ended, and only the payments of this order are refunded. Without this field,
-    /// version 1 renewals count as payments of the order, and before feature level 15, all payments do.
+    /// Has no effect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub use_ledger: bool,
     /// Only this reseller's order. Resellers that have their own tokens can use the same reference.

@@ -1,42 +1,10 @@
-//! Types for plan changes, pauses, top-ups, conversions, undo and the stolen mark. `by` is who requested the change,
+//! Types for top-ups, undo and the stolen mark. `by` is who requested the change,
 //! and defaults to the caller.
 
-use super::{LicenseDone, PlainCode, moment};
+use super::{LicenseDone, PlainCode};
 use events::ids::{DeviceId, LicenseId, LogIndex};
-use events::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct ChangePlan {
-    #[schema(min_length = 1, max_length = 64)]
-    pub name: String,
-    /// Defaults to the entitlements of the codes most recently issued with this plan name.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub entitlements: Option<Vec<String>>,
-    /// In milliseconds since 1970 or RFC 3339. If omitted or in the past, the plan starts now.
-    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "moment::upper_bound")]
-    pub starts: Option<Timestamp>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 200)]
-    pub by: Option<String>,
-    #[schema(min_length = 1, max_length = 200)]
-    pub reason: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct PauseLicense {
-    /// When the license resumes, in milliseconds since 1970 or RFC 3339.
-    #[serde(deserialize_with = "moment::read")]
-    pub until: Timestamp,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 200)]
-    pub by: Option<String>,
-    #[schema(min_length = 1, max_length = 200)]
-    pub reason: String,
-}
 
 /// Identifies an unused or void code by `code` or by `code_id`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

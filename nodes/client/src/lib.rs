@@ -15,6 +15,7 @@
 
 mod answer;
 mod avoided_nodes;
+mod bulk_undo;
 mod callers;
 pub mod confirmation;
 pub mod context;

@@ -11,7 +11,7 @@ use super::http::binding::{Binding, bind, with_body};
 use super::http::limits::bound;
 use super::http::refusal::Refused;
 use super::http::{clock_times, connections, freshness, level_gate, own_writes, unread_body};
-use super::licensing::{batches, codes, licenses, sales, subscriptions};
+use super::licensing::{batches, codes, license_list, licenses, sales};
 use super::log::{evidence, live, past_events};
 use super::monitoring::{health, metrics, status};
 use super::rollouts::{progress, updates};
@@ -184,21 +184,12 @@ fn bindings() -> [Binding; endpoints::ALL.len()] {
         bind(endpoints::SHOW_CODE_BATCH, batches::show),
         with_body(endpoints::REFER_TO_CODES, naming::refer_to_codes),
         with_body(endpoints::REPLACE_CODE, sales::replace),
-        with_body(endpoints::CHANGE_LICENSES, licenses::change_licenses),
+        with_body(endpoints::CHANGE_LICENSES, license_list::change_licenses),
         bind(endpoints::LICENSES, reads::licenses),
         bind(endpoints::SHOW_LICENSE, licenses::show),
-        with_body(endpoints::CANCEL_LICENSE, licenses::cancel),
-        with_body(endpoints::CONVERT_LICENSE_TO_CODE, subscriptions::convert_to_code),
-        with_body(endpoints::PAUSE_LICENSE, subscriptions::pause),
-        with_body(endpoints::CHANGE_PLAN, subscriptions::change_plan),
+        with_body(endpoints::CONVERT_LICENSE_TO_CODE, licenses::convert_to_code),
         with_body(endpoints::REFER_TO_LICENSE, naming::refer_to_license),
         with_body(endpoints::REISSUE_LICENSE, licenses::reissue),
-        with_body(endpoints::RENEW_LICENSE, licenses::renew),
-        with_body(endpoints::RESUME_LICENSE, licenses::resume),
-        with_body(endpoints::SUSPEND_LICENSE, licenses::suspend),
-        with_body(endpoints::TOP_UP_LICENSE, subscriptions::top_up),
-        with_body(endpoints::TRANSFER_LICENSE, licenses::transfer),
-        with_body(endpoints::UNDO_LICENSE_CHANGE, subscriptions::undo),
         with_body(endpoints::SET_REFERENCES, naming::set_references),
         bind(endpoints::LIST_RESELLERS, batches::resellers),
         bind(endpoints::SALES, sales::list),

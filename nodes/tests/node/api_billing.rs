@@ -86,14 +86,11 @@ fn assert_warns(response: &Value) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_payment_during_a_pause_keeps_its_date() {
     let shop = Shop::open().await;
-    shop.v1("pause", json!({ "until": shop.day(60) })).await;
-    assert_warns(&shop.v1("renew", json!({ "expires": shop.day(500) })).await);
-    assert_eq!(shop.v1("resume", json!({})).await["license"]["expires"], shop.day(500));
-
     shop.v2("holds", json!({ "name": "pause", "until": shop.day(60) })).await;
     shop.pay_until(700).await;
     let ends = shop.v2("holds/lift", json!({ "name": "pause" })).await["term"]["ends"].as_u64().unwrap();
-    assert!((shop.day(700)..shop.day(701)).contains(&ends));
+    // The year of the first code waits for the period.
+    assert_eq!((ends + 60_000 - shop.day(0)) / DAY, 700 + 365);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,17 +103,6 @@ async fn refunding_a_card_keeps_a_later_period() {
     assert_eq!(days(&shop.pay_until(500).await), 500 + 365 + 14);
     let refunded = shop.v2("refunds", json!({ "reference": topped_up["payments"][1]["reference"] })).await;
     assert_eq!(days(&refunded), 500 + 365);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn refunds_of_version_1_warn_about_later_renewals() {
-    let shop = Shop::open().await;
-    shop.v1("top-up", json!({ "code": shop.sell(&[], Some("any_plan")).await })).await;
-    shop.v1("renew", json!({ "expires": shop.day(500) })).await;
-    for reference in ["card", "order 1"] {
-        assert_warns(&shop.done("/v1/sales/void", json!({ "reference": reference })).await);
-    }
-    assert_warns(&shop.v1("renew", json!({ "expires": shop.day(500) })).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,16 +140,11 @@ async fn a_payment_for_a_converted_license_names_its_successor() {
         shop.send(&shop.path(2, "payments"), json!({ "reference": "in-1", "endless": true })).await;
     assert_eq!((status, &refusal["reason"]), (409, &json!("license_converted")));
     assert!(refusal.to_string().contains(license["successor"].as_str().unwrap()), "{refusal}");
-    assert_warns(&shop.v1("renew", json!({ "expires": shop.day(500) })).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_and_then_paid_invoice_keeps_a_pause() {
     let shop = Shop::open().await;
-    shop.v1("pause", json!({ "until": shop.day(60) })).await;
-    assert_warns(&shop.v1("suspend", json!({})).await);
-    shop.v1("resume", json!({})).await;
-
     shop.v2("holds", json!({ "name": "pause", "until": shop.day(60) })).await;
     assert_eq!(shop.v2("holds", json!({ "name": "unpaid" })).await["term"]["status"], "on_hold");
     shop.pay_until(500).await;
@@ -174,23 +155,21 @@ async fn a_failed_and_then_paid_invoice_keeps_a_pause() {
 async fn a_shop_lifts_only_its_own_holds_through_any_route() {
     let shop = Shop::open().await;
     shop.v2("holds", json!({ "name": "unpaid" })).await;
-    assert_eq!(shop.v1("resume", json!({})).await["license"]["state"], "active");
+    assert_eq!(shop.v2("holds/lift", json!({ "name": "unpaid" })).await["term"]["status"], "active");
 
     let (operator, fraud) =
         (token_of_job(Job::Operator), json!({ "name": "fraud", "reason": "a chargeback" }));
     let (_, placed) = post(&shop.served, &operator, &shop.path(2, "holds"), None, &fraud).await;
     let undo = json!({ "change": placed["index"] });
-    for (version, route, body) in [
-        (1, "resume", json!({})),
-        (2, "detach", json!({})),
-        (2, "holds/lift", fraud.clone()),
-        (1, "undo", undo.clone()),
-        (2, "undo", undo),
-    ] {
-        let (status, response) = shop.send(&shop.path(version, route), body).await;
+    for (route, body) in [("detach", json!({})), ("holds/lift", fraud.clone()), ("undo", undo)] {
+        let (status, response) = shop.send(&shop.path(2, route), body).await;
         assert!([403, 409].contains(&status), "{route}: {response}");
     }
-    shop.v1("renew", json!({ "expires": shop.day(450) })).await;
+    let list = json!({ "changes": [{ "license": shop.license, "action": "resume" }], "hold": "fraud" });
+    assert_eq!(
+        shop.done("/v1/license-changes", list).await["rows"][0]["refused"]["reason"],
+        "hold_not_owned"
+    );
     assert_eq!(shop.pay_until(500).await["term"]["status"], "on_hold");
     let (_, lifted) = post(&shop.served, &operator, &shop.path(2, "holds/lift"), None, &fraud).await;
     assert_eq!(lifted["license"]["term"]["status"], "active");
@@ -224,11 +203,7 @@ async fn a_stale_condition_is_honored() {
 async fn a_cancellation_moves_and_is_withdrawn_independently_of_the_plan() {
     let shop = Shop::open().await;
     shop.define("sports", &["football"]).await;
-    shop.v1("cancel", json!({ "ends": shop.day(10) })).await;
-    assert_warns(&shop.v1("cancel", json!({ "ends": shop.day(11) })).await);
-    let changed = shop.v1("plan", json!({ "name": "sports" })).await;
-    assert_warns(&shop.v1("undo", json!({ "change": changed["license"]["undoable"] })).await);
-
+    shop.v2("cancellation", json!({ "ends": shop.day(10) })).await;
     assert_eq!(shop.v2("cancellation", json!({ "ends": shop.day(11) })).await["term"]["ends"], shop.day(11));
     shop.v2("plan", json!({ "plan": "sports" })).await;
     assert_warns(
@@ -246,7 +221,6 @@ async fn an_add_on_keeps_a_scheduled_downgrade() {
     shop.v2("plan", json!({ "plan": "small", "starts": shop.day(30) })).await;
     let license = shop.v2("add-ons", json!({ "add_ons": ["4k"] })).await;
     assert_eq!(license["next_plan"]["entitlements"], json!(["news", "4k"]));
-    assert_warns(&shop.v1("plan", json!({ "name": license["plan"], "entitlements": ["8k"] })).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -255,11 +229,9 @@ async fn the_catalog_defines_a_plan_for_changes_and_top_up_codes() {
     shop.define("basic", &["news"]).await;
     shop.sell(&[], Some("any_plan")).await;
     shop.sell(&["adult", "4k"], None).await;
-    shop.v1("plan", json!({ "name": "other", "entitlements": [] })).await;
-    assert_eq!(
-        shop.v1("plan", json!({ "name": "basic" })).await["license"]["plan"]["entitlements"],
-        json!(["news"])
-    );
+    shop.define("other", &[]).await;
+    shop.v2("plan", json!({ "plan": "other" })).await;
+    assert_eq!(shop.v2("plan", json!({ "plan": "basic" })).await["entitlements"], json!(["news"]));
     let batches = shop.served.get::<Value>("/v1/codes?descending=true").await["batches"].take();
     assert_eq!(
         [0, 1].map(|at| batches[at]["plan"]["entitlements"].clone()),

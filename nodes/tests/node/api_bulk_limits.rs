@@ -6,7 +6,7 @@ use crate::support::device::{burned, heartbeats, resume_with_key};
 use crate::support::members::lot;
 use crate::support::served::{Served, TOKEN, served_with, token_of, token_of_job};
 use events::ids::{DeviceId, LicenseId, StationId};
-use events::vocabulary::{LargeChangeUndone, LicenseResumed};
+use events::vocabulary::{LargeChangeUndone, LicenseAssigned};
 use nodes_api::roles::{AccessRole, Job};
 use serde_json::{Value, json};
 
@@ -149,7 +149,9 @@ impl<'a> Customers<'a> {
             "renew" => changes(json!({ "action": write, "ends": 0 })),
             "cancel" | "suspend" => changes(json!({ "action": write })),
             "resume" => {
-                prepare("suspend").await;
+                // Every role may lift a shop's hold.
+                let (path, body) = Box::pin(self.request("suspend")).await;
+                assert_eq!(post(self.served, &token("shop"), &path, None, &body).await.0, 200);
                 changes(json!({ "action": write }))
             }
             "pause" => changes(json!({ "action": write, "ends": "2080-01-01T00:00:00Z" })),
@@ -410,7 +412,15 @@ async fn an_undo_whose_parts_are_all_rejected_leaves_the_change_in_force() {
     let text = || "a test".to_owned();
     let undo = [
         LargeChangeUndone { large_change, is_complete: true, by: text(), reason: text() }.into(),
-        LicenseResumed { license: LicenseId::from_bytes([0; 16]), by: text(), reason: text() }.into(),
+        LicenseAssigned {
+            license: LicenseId::from_bytes([0; 16]),
+            device: None,
+            swap: false,
+            code: None,
+            by: text(),
+            reason: text(),
+        }
+        .into(),
     ];
     let index = served.members.core(1).proposer().propose_events(&undo).await.unwrap().index;
     let change: Value = served.get(&format!("/v1/large-changes/{large_change}?min_index={index}")).await;

@@ -73,15 +73,15 @@ async fn every_response_matches_the_openapi_document() {
     let page: DevicePage = served.get("/v1/devices").await;
     let spare = page.devices.iter().find(|found| found.device != id).unwrap().device;
 
-    let suspend = json!({ "reason": "chargeback" });
-    for verb in ["suspend", "resume"] {
-        let path = format!("/v1/licenses/{{id}}/{verb}");
-        post(&path, &format!("/v1/licenses/{license}/{verb}"), suspend.clone()).await;
+    for (verb, mut body) in [
+        ("holds", json!({ "name": "unpaid" })),
+        ("holds/lift", json!({ "name": "unpaid" })),
+        ("device", json!({ "device": spare })),
+        ("payments", json!({ "reference": "paid", "endless": true })),
+    ] {
+        body["reason"] = "a call".into();
+        post(&format!("/v2/licenses/{{id}}/{verb}"), &format!("/v2/licenses/{license}/{verb}"), body).await;
     }
-    let transfer = json!({ "from": id, "to": spare, "reason": "broken board" });
-    post("/v1/licenses/{id}/transfer", &format!("/v1/licenses/{license}/transfer"), transfer).await;
-    let renew = json!({ "expires": 0, "reason": "paid" });
-    post("/v1/licenses/{id}/renew", &format!("/v1/licenses/{license}/renew"), renew).await;
     let code = events::license::code::ActivationCode::generate(&mut platform::entropy::EntropyRng(
         &platform::entropy::OsEntropy,
     ));
@@ -158,10 +158,6 @@ async fn every_openapi_path_is_served_only_with_its_documented_method() {
         "/v1/licenses",
         "/v1/licenses/{id}",
         "/v1/licenses/{id}/reissue",
-        "/v1/licenses/{id}/renew",
-        "/v1/licenses/{id}/resume",
-        "/v1/licenses/{id}/suspend",
-        "/v1/licenses/{id}/transfer",
         "/v1/lots",
         "/v1/manifests",
         "/v1/openapi.json",

@@ -108,23 +108,23 @@ async fn the_audit_log_has_each_change_once_and_filters_by_name_time_and_device(
     let (served, device) = with_device().await;
     let license = served.get::<LicensePage>("/v1/licenses").await.licenses[0].license;
     let (billing, signed) = (token_of_job(Job::Billing), json!({ "by": "kim", "reason": "unpaid" }));
-    let suspend = || post(&served, &billing, &format!("/v1/licenses/{license}/suspend"), &signed);
+    let cancel = || post(&served, &billing, &format!("/v2/licenses/{license}/cancellation"), &signed);
     for request in
-        [suspend().header("idempotency-key", "1"), suspend().header("idempotency-key", "1"), suspend()]
+        [cancel().header("idempotency-key", "1"), cancel().header("idempotency-key", "1"), cancel()]
     {
         assert_eq!(status(request).await, StatusCode::OK);
     }
     let _: Done = served.done("/v1/breaker/trip", &signed).await;
-    let declined = json!({ "expires": 1, "reason": "in the past" });
-    assert!(served.post(&format!("/v1/licenses/{license}/renew"), &declined).await.0.is_client_error());
+    let declined = json!({ "change": 1, "reason": "no such change" });
+    assert!(served.post(&format!("/v2/licenses/{license}/undo"), &declined).await.0.is_client_error());
 
     let first: AuditPage = served.get("/v1/audit?limit=1").await;
-    let (tripped, suspended) =
-        (format!("{}: breaker tripped", first.changes[0].name), "billing@example.com: license suspended");
-    assert_eq!(authors(&served, "").await, [&tripped, suspended]);
-    assert_eq!(authors(&served, &format!("limit=1&after={}", first.next.unwrap().0)).await, [suspended]);
-    assert_eq!(authors(&served, "name=Billing@example.com").await, [suspended]);
-    assert_eq!(authors(&served, &format!("device={device}")).await, [suspended]);
+    let (tripped, canceled) =
+        (format!("{}: breaker tripped", first.changes[0].name), "billing@example.com: ledger changed");
+    assert_eq!(authors(&served, "").await, [&tripped, canceled]);
+    assert_eq!(authors(&served, &format!("limit=1&after={}", first.next.unwrap().0)).await, [canceled]);
+    assert_eq!(authors(&served, "name=Billing@example.com").await, [canceled]);
+    assert_eq!(authors(&served, &format!("device={device}")).await, [canceled]);
     let last = first.changes[0].stamp;
     assert_eq!(authors(&served, &format!("since={last}&limit=1")).await, [tripped.as_str()]);
     assert!(!authors(&served, &format!("before={last}")).await.contains(&tripped));

@@ -89,17 +89,8 @@ fn needed(method: &str, path: &str) -> Option<Right> {
         ) => Right::Detect,
         (
             "post",
-            "/v1/licenses/{id}/transfer"
-            | "/v1/licenses/{id}/renew"
-            | "/v1/licenses/{id}/suspend"
-            | "/v1/licenses/{id}/resume"
-            | "/v1/licenses/{id}/reissue"
-            | "/v1/licenses/{id}/cancel"
-            | "/v1/licenses/{id}/plan"
-            | "/v1/licenses/{id}/pause"
-            | "/v1/licenses/{id}/top-up"
+            "/v1/licenses/{id}/reissue"
             | "/v1/licenses/{id}/convert-to-code"
-            | "/v1/licenses/{id}/undo"
             | "/v1/license-changes"
             | "/v1/codes/replace"
             | "/v1/sales/void",
@@ -264,5 +255,5 @@ async fn every_write_documents_an_idempotency_key_or_is_idempotent() {
         assert_eq!(listed, usize::from(!REPEATED_AS_IT_IS.contains(&path.as_str())), "{path}");
         keyed += listed;
     }
-    assert_eq!(keyed, 94, "count a new write here if it commits with its key; else it belongs in both lists");
+    assert_eq!(keyed, 85, "count a new write here if it commits with its key; else it belongs in both lists");
 }

@@ -55,20 +55,14 @@ async fn a_shop_cancels_and_refunds_and_is_notified_with_its_reference() {
     let (device, license) = customer(&served).await;
     let service =
         async || served.get::<Value>(&format!("/v1/devices/{device}")).await["summary"]["service"].take();
-    let (cancel, term_ends) =
-        (format!("/v1/licenses/{license}/cancel"), service().await["until"].as_u64().unwrap());
-    for (ends, status, reason) in [
-        (term_ends + 86_400_001, 409, "ends_earlier"),
-        (0, 422, "malformed"),
-        (term_ends / 1_000, 422, "malformed"),
-    ] {
-        assert_eq!(
-            refused(&served, &cancel, json!({ "ends": ends, "reason": "moves" })).await,
-            (status, reason.into(), vec![])
-        );
+    let term_ends = service().await["until"].as_u64().unwrap();
+    let cancel = format!("/v2/licenses/{license}/cancellation");
+    for ends in [0, term_ends / 1_000] {
+        let body = json!({ "ends": ends, "reason": "moves" });
+        assert_eq!(refused(&served, &cancel, body).await, (422, "malformed".into(), vec![]));
     }
     let done: Value = served.done(&cancel, &json!({ "ends": term_ends - 1, "reason": "moves" })).await;
-    assert_eq!(done["license"]["cancellation"]["former_expires"], term_ends);
+    assert_eq!(done["license"]["term"]["paid_until"], term_ends);
     assert_eq!(
         (&service().await["may_play"], &service().await["until"]),
         (&json!(true), &json!(term_ends - 1))
@@ -154,9 +148,8 @@ async fn each_row_of_a_list_has_its_result_and_a_refusal_names_the_row_at_fault(
     for (action, ends, reason, state) in [
         ("suspend", Value::Null, Value::Null, "suspended"),
         ("resume", Value::Null, Value::Null, "active"),
-        ("cancel", Value::Null, Value::Null, "expired"),
-        ("resume", Value::Null, json!("license_ended"), "expired"),
         ("renew", json!(0), Value::Null, "active"),
+        ("cancel", Value::Null, Value::Null, "expired"),
     ] {
         let rows = [json!(stranger), json!(license)]
             .map(|id| json!({ "license": id, "action": action, "ends": ends }));
@@ -265,8 +258,7 @@ async fn lists_are_filtered_and_sorted_and_a_nightly_job_reads_only_what_changed
     };
     let changed = format!("changed_since={night}&order=expires");
     assert_eq!([licenses(&changed).await, licenses("cancelled=true").await], [0, 0]);
-    let done: Value =
-        served.done(&format!("/v1/licenses/{license}/cancel"), &json!({ "reason": "moves" })).await;
-    assert_eq!(done["token"]["recalled"], true);
+    let _: Value =
+        served.done(&format!("/v2/licenses/{license}/cancellation"), &json!({ "reason": "moves" })).await;
     assert_eq!([licenses(&changed).await, licenses("cancelled=true").await], [1, 1]);
 }

@@ -26,6 +26,10 @@ async fn shop(served: &Served, path: &str, mut body: Value) -> (u16, Value) {
     post(served, &token_of(AccessRole::Shop), path, None, &body).await
 }
 
+fn path(license: impl std::fmt::Display, verb: &str) -> String {
+    format!("/v{}/licenses/{license}/{verb}", if verb == "convert-to-code" { 1 } else { 2 })
+}
+
 async fn sell(served: &Served, name: &str, reference: &str) -> Value {
     let plan = json!({ "name": name, "entitlements": ["football"], "term_seconds": 2_592_000, "lease_seconds": 3600 });
     let order = json!({ "count": 1, "reseller": "north", "reference": reference, "plan": plan, "top_up": "any_plan" });
@@ -37,24 +41,11 @@ async fn paid_time_is_never_lost_silently() {
     let served = served().await;
     wait_for_levels(&served).await;
     let (_, license) = customer(&served).await;
-    let path = |verb: &str| format!("/v1/licenses/{license}/{verb}");
     let paid = served.get::<Value>(&format!("/v1/licenses/{license}")).await["expires"].as_u64().unwrap();
 
-    let (_, last_day) = shop(&served, &path("cancel"), json!({ "ends": paid + DAY / 2 })).await;
-    assert_eq!(
-        (&last_day["license"]["expires"], &last_day["license"]["cancellation"]["former_expires"]),
-        (&json!(paid), &json!(paid))
-    );
-    shop(&served, &path("cancel"), json!({})).await;
-    let (_, shorter) = shop(&served, &path("renew"), json!({ "expires": paid - 314 * DAY })).await;
-    assert_eq!(shorter["license"]["expires"], paid);
-    assert!(shorter["warning"].is_string(), "{shorter}");
-    let (_, whole) = shop(&served, &path("renew"), json!({ "expires": paid })).await;
-    assert_eq!(whole["warning"], Value::Null);
-
-    let (_, topped) =
-        shop(&served, &path("top-up"), json!({ "code": sell(&served, "sports", "order 2").await })).await;
-    assert_eq!(topped["license"]["expires"], paid + 30 * DAY);
+    let card = json!({ "code": sell(&served, "sports", "order 2").await });
+    let (_, topped) = shop(&served, &path(&license, "top-up"), card).await;
+    assert_eq!(topped["license"]["term"]["ends"], paid + 30 * DAY);
     let (_, dry) = shop(&served, "/v1/sales/void?dry_run=true", json!({ "reference": "order 1" })).await;
     assert!(dry["warning"].is_string(), "{dry}");
     let (_, refund) = shop(&served, "/v1/sales/void", json!({ "reference": "order 1" })).await;
@@ -67,21 +58,14 @@ async fn a_shop_cannot_control_devices_and_only_an_operator_lifts_a_stolen_mark(
     let served = served().await;
     wait_for_levels(&served).await;
     let (device, license) = customer(&served).await;
-    let transfer = json!({ "from": device, "to": events::ids::DeviceId::from_bytes([9; 16]) });
-    assert_eq!(shop(&served, &format!("/v1/licenses/{license}/transfer"), transfer).await.0, 403);
-
-    for verb in ["suspend", "suspend", "resume"] {
-        assert_eq!(
-            shop(&served, &format!("/v1/licenses/{license}/{verb}"), json!({})).await.0,
-            200,
-            "{verb}"
-        );
-    }
+    let transfer = json!({ "device": events::ids::DeviceId::from_bytes([9; 16]) });
+    assert_eq!(shop(&served, &path(&license, "device"), transfer).await.0, 403);
 
     let (orders, support) = (format!("/v1/devices/{device}/operations"), token_of_job(Job::Support));
     let order = |kind| json!({ "kind": kind, "by": "kim", "reason": "a copy" });
     let _: Value = served.done(&orders, &order("suspend-license")).await;
-    assert_eq!(shop(&served, &format!("/v1/licenses/{license}/resume"), json!({})).await.0, 403);
+    let (_, lifted) = shop(&served, &path(&license, "holds/lift"), json!({ "name": "suspension" })).await;
+    assert_eq!(lifted["reason"], "hold_not_owned");
 
     let signed = json!({ "reason": "a police report" });
     let mark = async |token: &str, verb| {
@@ -113,25 +97,23 @@ async fn new_operations_reach_webhook_receivers_as_kinds_that_they_know() {
     assert_eq!(shop(&served, "/v1/codes/restore", json!({ "code": spare })).await.0, 200);
     let until = served.members.core(1).projector().read(|fold| fold.stamp()).plus_millis(DAY);
     let steps = [
-        ("plan", json!({ "name": "SPORTS" })),
+        ("plan", json!({ "plan": "SPORTS" })),
         ("top-up", json!({ "code": card })),
-        ("pause", json!({ "until": until })),
+        ("holds", json!({ "name": "pause", "until": until })),
         ("convert-to-code", json!({})),
     ];
     for (verb, body) in steps {
-        let (status, done) = shop(&served, &format!("/v1/licenses/{license}/{verb}"), body).await;
-        assert_eq!(
-            (status, &done["license"]["plan"]["entitlements"]),
-            (200, &json!(["football"])),
-            "{verb}: {done}"
-        );
+        let (status, done) = shop(&served, &path(&license, verb), body).await;
+        let entitlements =
+            served.get::<Value>(&format!("/v2/licenses/{license}")).await["entitlements"].take();
+        assert_eq!((status, entitlements), (200, json!(["football"])), "{verb}: {done}");
     }
     let _: Value = served.done(&format!("/v1/devices/{device}/stolen"), &json!({ "reason": "gone" })).await;
 
     let taken =
         all.until("the theft", |taken| taken.iter().any(|it| it.event["data"]["stolen"] == true)).await;
     let operations: Vec<_> = taken.iter().filter_map(|it| it.event["data"]["operation"].as_str()).collect();
-    assert_eq!(operations, ["plan_changed", "topped_up", "paused", "moved_by_pause", "converted_to_code"]);
+    assert_eq!(operations, ["plan_changed", "topped_up", "hold_placed", "converted_to_code"]);
     assert_eq!(taken.iter().filter(|it| it.field("type").starts_with("code.")).count(), 2);
     let taken = codes.until("both", |taken| taken.len() == 2).await;
     assert_eq!(Vec::from_iter(taken.iter().map(|it| it.field("type"))), ["code.voided", "code.restored"]);
@@ -143,11 +125,11 @@ async fn a_top_up_does_not_redefine_a_plan_and_its_refund_names_the_code_that_ha
     let served = served().await;
     wait_for_levels(&served).await;
     let (_, license) = customer(&served).await;
-    let path = |verb: &str| format!("/v1/licenses/{license}/{verb}");
+    let path = |verb: &str| path(&license, verb);
     let plan = served.get::<Value>(&format!("/v1/licenses/{license}")).await["plan"].take();
     let card = sell(&served, plan["name"].as_str().unwrap(), "order 2").await;
-    let (_, same) = shop(&served, &path("plan"), json!({ "name": plan["name"] })).await;
-    assert_eq!(same["license"]["plan"], plan);
+    let (_, same) = shop(&served, &path("plan"), json!({ "plan": plan["name"] })).await;
+    assert_eq!(same["license"]["entitlements"], plan["entitlements"]);
 
     shop(&served, &path("top-up"), json!({ "code": card })).await;
     let (_, converted) = shop(&served, &path("convert-to-code"), json!({})).await;
@@ -165,7 +147,7 @@ async fn a_refund_counts_the_top_ups_that_it_removes() {
     wait_for_levels(&served).await;
     let (_, license) = customer(&served).await;
     let card = sell(&served, "sports", "order 2").await;
-    shop(&served, &format!("/v1/licenses/{license}/top-up"), json!({ "code": card })).await;
+    shop(&served, &path(&license, "top-up"), json!({ "code": card })).await;
     let (_, refund) = shop(&served, "/v1/sales/void", json!({ "reference": "order 2" })).await;
     assert_eq!((&refund["top_ups"], &refund["licenses"]), (&json!(1), &json!(0)));
 }

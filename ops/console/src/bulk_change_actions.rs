@@ -78,15 +78,21 @@ fn unpack(body: &[u8]) -> Option<(Form, HeaderValue, Bytes)> {
 pub(super) async fn decide(State(console): Shared, Path(id): Path<LogIndex>, body: Bytes) -> Redirect {
     let form = Form::read(&body);
     let decided: Result<String> = async {
-        let (endpoint, said) = match form.get("do") {
-            "confirm" => (endpoints::CONFIRM_LARGE_CHANGE, "The change was confirmed."),
-            "reject" => (endpoints::REJECT_LARGE_CHANGE, "The change was rejected and was not applied."),
-            "undo" => (endpoints::UNDO_LARGE_CHANGE, "The change was undone."),
-            _ => bail!("choose one of the buttons"),
-        };
         let decision =
             BulkChangeDecision { by: Some(console.by.clone()), reason: form.get("reason").to_owned() };
-        let done = console.api.post(endpoint.at(id), &decision).await?;
+        let api = &console.api;
+        let (done, said) = match form.get("do") {
+            "confirm" => (
+                api.post(endpoints::CONFIRM_LARGE_CHANGE.at(id), &decision).await?,
+                "The change was confirmed.",
+            ),
+            "reject" => (
+                api.post(endpoints::REJECT_LARGE_CHANGE.at(id), &decision).await?,
+                "The change was rejected and was not applied.",
+            ),
+            "undo" => (api.undo_bulk_change(id, &decision, |_| {}).await?, "The change was undone."),
+            _ => bail!("choose one of the buttons"),
+        };
         let left_alone: String =
             done.left_alone.iter().take(20).map(|what| format!(" Skipped: {what}.")).collect();
         let more = done.left_alone.len().checked_sub(21).map(|more| format!(" And {} more.", more + 1));

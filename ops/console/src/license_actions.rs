@@ -231,10 +231,11 @@ impl Change<'_> {
                     .await
                     .map(|_| None);
             }
-            // A policy's suspension is not in the ledger.
+            // A policy's suspension is not among the holds.
             "resume" => {
-                let request = SwitchLicense { by, reason };
-                return console.api.post(endpoints::RESUME_LICENSE.at(license), &request).await.map(|_| None);
+                let hold =
+                    LiftHold { name: "suspension".to_owned(), index: None, reference: None, by, reason };
+                self.post(endpoints::LIFT_HOLD, hold).await
             }
             _ => bail!("unknown action"),
         };

@@ -250,7 +250,8 @@ pub(super) async fn post_changes(
 ) -> Result<Vec<RowDone>> {
     let request = ChangeLicenses {
         changes: rows.to_vec(),
-        use_ledger: rows.iter().any(|row| row.action != LicenseAction::Void),
+        // Nodes of 0.5.0 default to `false`.
+        use_ledger: true,
         hold: form.get("action").split_once(':').map(|(_, hold)| hold.to_owned()),
         by: Some(console.by.clone()),
         reason: form.get("reason").to_owned(),

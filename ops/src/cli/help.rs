@@ -1,6 +1,6 @@
 //! Completes the help: adds examples, hides commands, and groups the others by who uses them.
 
-use super::spellings::{TOOLS, command_of, successor};
+use super::spellings::{TOOLS, command_of};
 use clap::Command;
 
 pub(super) const EXAMPLES: &str = include_str!("examples.txt");
@@ -52,11 +52,6 @@ pub(super) fn with_examples(root: Command) -> Command {
 fn describe(command: Command, parent: &str, examples: &[(String, &str)]) -> Command {
     let path = format!("{parent}{}", command.get_name());
     let command = command.mut_subcommands(|verb| describe(verb, &format!("{path} "), examples));
-    if let Some(successor) = successor(&path) {
-        return command
-            .hide(true)
-            .before_help(format!("This command keeps working, but prefer `muster {successor}`."));
-    }
     let own = String::from_iter(examples.iter().filter(|(of, _)| *of == path).map(|(_, line)| wrap(line)));
     if own.is_empty() {
         return command.hide(TOOLS.contains(&path.as_str()));

@@ -94,7 +94,7 @@ fn guess(root: &Command, error: &clap::Error, arguments: &[OsString]) -> Guess {
     if let (ErrorKind::UnknownArgument, Some(ContextValue::String(unknown))) =
         (error.kind(), error.get(ContextKind::InvalidArg))
     {
-        let other = by_argument(root, &path_in(root, arguments), unknown);
+        let other = by_argument(&path_in(root, arguments), unknown);
         return other.map_or(Guess::Nothing, |other| Guess::OneOf(vec![other.to_owned()]));
     }
     let (ErrorKind::InvalidSubcommand, Some(ContextValue::String(unknown))) =

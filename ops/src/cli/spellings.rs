@@ -2,21 +2,6 @@
 
 use clap::Command;
 
-/// Released commands that keep their own flags or results, each with the command to use instead.
-pub(super) const SUPERSEDED: &[(&str, &str)] = &[
-    ("license show", "license statement"),
-    ("license renew", "license pay"),
-    ("license top-up", "license pay --code"),
-    ("license suspend", "license hold"),
-    ("license pause", "license hold"),
-    ("license resume", "license lift"),
-    ("license cancel", "license cancellation"),
-    ("license transfer", "license assign"),
-    ("license change-plan", "license set --plan"),
-    ("license add-ons", "license set --add-on"),
-    ("license customer", "license set --customer"),
-];
-
 /// Commands for maintainers, deployment scripts and rare repairs.
 pub(super) const TOOLS: &[&str] = &[
     "backup adopt-archive",
@@ -32,6 +17,7 @@ pub(super) const TOOLS: &[&str] = &[
     "device notify",
     "keys public",
     "keys show",
+    "license cancel",
     "license change",
     "license reference",
     "log cat",
@@ -54,10 +40,6 @@ pub(super) const TOOLS: &[&str] = &[
     "station register",
     "token replace",
 ];
-
-pub(super) fn successor(path: &str) -> Option<&'static str> {
-    SUPERSEDED.iter().find(|(old, _)| *old == path).map(|(_, new)| *new)
-}
 
 /// The command that a line starts with, and its path, such as `device list`. The line omits the program.
 pub(super) fn command_of<'a>(root: &'a Command, line: &str) -> (&'a Command, String) {

@@ -1,6 +1,5 @@
 //! Suggests commands for a word that is not one.
 
-use super::spellings::{command_of, successor};
 use clap::Command;
 use events::license::code::ActivationCode;
 
@@ -16,15 +15,15 @@ pub(super) const SYNONYMS: &[(&str, &str)] = &[
     ("manifest import", "register enroll"),
     ("status", "health"),
     ("find", "search lookup find"),
-    ("license pay", "extend prolong credit add-time topup payment"),
-    ("license hold", "freeze block disable"),
-    ("license lift", "unfreeze unblock unsuspend unpause unhold release enable reinstate"),
+    ("license pay", "extend prolong renew credit add-time top-up topup payment"),
+    ("license hold", "freeze block disable suspend pause"),
+    ("license lift", "resume unfreeze unblock unsuspend unpause unhold release enable reinstate"),
     ("license cancellation", "end terminate expire revoke delete remove"),
-    ("license assign", "move attach swap bind replace"),
+    ("license assign", "move transfer attach swap bind replace"),
     ("license detach", "unassign unbind release free unlink"),
-    ("license set", "upgrade downgrade edit update plan set-plan"),
+    ("license set", "upgrade downgrade edit update plan set-plan change-plan add-ons customer"),
     ("license create", "add new issue grant"),
-    ("license statement", "history payments"),
+    ("license statement", "show history payments"),
     ("code issue", "create generate new add"),
     ("code void", "revoke cancel delete invalidate disable"),
     ("plan set", "create add new edit update"),
@@ -61,7 +60,7 @@ pub(super) fn by_meaning(root: &Command, noun: &str, verb: &str) -> Vec<String> 
     if paths.is_empty() {
         let nouns = root.get_subcommands().filter(|noun| noun.find_subcommand(verb).is_some());
         let named = nouns.map(|noun| format!("{} {verb}", noun.get_name()));
-        paths.extend(named.map(|path| successor(&path).map_or(path, str::to_owned)).chain(synonyms.clone()));
+        paths.extend(named.chain(synonyms.clone()));
     }
     paths.sort();
     paths.dedup();
@@ -70,14 +69,9 @@ pub(super) fn by_meaning(root: &Command, noun: &str, verb: &str) -> Vec<String> 
 }
 
 /// The command that takes an argument which the command at `path` does not know.
-pub(super) fn by_argument(root: &Command, path: &str, argument: &str) -> Option<&'static str> {
+pub(super) fn by_argument(path: &str, argument: &str) -> Option<&'static str> {
     if path == "code list" && argument.parse::<ActivationCode>().is_ok() {
         return Some("find");
     }
-    if path == "audit" && ["log", "list", "show"].contains(&argument) {
-        return Some("audit");
-    }
-    let flag = argument.strip_prefix("--")?;
-    successor(path)
-        .filter(|new| command_of(root, new).0.get_arguments().any(|it| it.get_long() == Some(flag)))
+    (path == "audit" && ["log", "list", "show"].contains(&argument)).then_some("audit")
 }

@@ -1,6 +1,6 @@
 //! Checks the set of commands: its size, its examples, and the commands that messages suggest.
 
-use super::spellings::{SUPERSEDED, TOOLS, command_of};
+use super::spellings::{TOOLS, command_of};
 use super::{command, help, suggestions, tips};
 use clap::Command;
 use events::ids::{DeviceId, FlagId, LicenseId, RolloutId};
@@ -50,10 +50,7 @@ fn every_example_parses() {
 fn hidden_commands_exist_and_are_on_the_compatibility_page() {
     let root = command();
     let page = std::fs::read_to_string("../docs/reference/compatibility.md").unwrap();
-    for (old, new) in SUPERSEDED {
-        assert!(page.contains(&format!("| `{old}` | `{new}` |")) && is_current(&root, new), "{old}");
-    }
-    for path in TOOLS.iter().chain(SUPERSEDED.iter().map(|(old, _)| old)) {
+    for path in TOOLS {
         assert!(page.contains(&format!("`{path}`")) && command_of(&root, path).0.is_hide_set(), "{path}");
     }
     for (path, _) in suggestions::SYNONYMS {

@@ -2,7 +2,6 @@
 //! command needs.
 
 use super::help::examples_of;
-use super::spellings::successor;
 use clap::Command;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -75,9 +74,8 @@ pub(super) fn with_tips(
         advice.push((format!("did you mean `muster {command}`?"), command.as_str()));
         advice.extend(mistakes(command, arguments));
     }
-    let listed = successor(&path).unwrap_or(&path);
-    if is_about_flags && meant.is_empty() && examples_of(root, listed).next().is_some() {
-        advice.push(("for example:".to_owned(), listed));
+    if is_about_flags && meant.is_empty() && examples_of(root, &path).next().is_some() {
+        advice.push(("for example:".to_owned(), &path));
     }
     advice.extend(own_mistakes);
 

@@ -103,6 +103,15 @@ fn a_plan_change_applies_until_a_period_names_a_plan() {
 }
 
 #[test]
+fn each_renewal_is_a_period_that_started_last() {
+    let renewals = [0..2, 2..4, 4..6].map(|time| period(Paid, 'A', time));
+    let with = |other| served(&account([&renewals[..], &[period(Paid, 'B', other)]].concat()));
+    assert_eq!(with(0..5), "AB AB A A A A");
+    assert_eq!(with(1..5), "A B A A A A");
+    assert_eq!(with(2..5), "A A AB AB A A");
+}
+
+#[test]
 fn an_opening_passes_on_the_plan_of_earlier_periods() {
     let grants = account([period(Paid, 'A', 0..1), period(Paid, None, 4..7), credit('B', 0, 1)]);
     let outline = Account { opens: 5 * DAY, ..grants }.timeline().outline(0..8 * DAY);

@@ -17,9 +17,12 @@ pub struct Credit<P> {
 }
 
 /// Things that happen at the same time apply in this order.
+#[derive(Clone)]
 enum Event<'a, P> {
     WriteOff,
-    Grant(&'a Grant<P>),
+    /// With its end.
+    Period(&'a Grant<P>, u64),
+    Credit(Credit<P>),
     Change(&'a PlanChange<P>),
 }
 
@@ -69,17 +72,17 @@ impl<'a, P: Clone + Ord> Walk<'a, P> {
             credit: VecDeque::new(),
             segments: Vec::new(),
         };
-        let periods = account.grants.iter().filter_map(|grant| match &grant.time {
-            GrantTime::Period(time) => Some((grant.kind, time)),
-            GrantTime::Credit { .. } => None,
+        let events = events(account);
+        let periods = events.iter().filter_map(|(starts, event)| match *event {
+            Event::Period(grant, ends) => Some((grant.kind, *starts..ends)),
+            _ => None,
         });
         let with_time = periods.clone().filter(|(kind, _)| *kind != GrantKind::AddOn);
         let covered = Times::of(with_time.map(|(_, time)| time), BRIDGED_MILLIS);
-        let paused = Times::of(&account.pauses, 0);
-        let canceled = Times::of(&account.cancellations, 0);
+        let paused = Times::of(account.pauses.iter().cloned(), 0);
+        let canceled = Times::of(account.cancellations.iter().cloned(), 0);
 
-        let events = events(account);
-        let ranges = periods.map(|(_, time)| time).chain(&paused.0).chain(&canceled.0);
+        let ranges = periods.map(|(_, time)| time).chain(paused.0.iter().chain(&canceled.0).cloned());
         let mut edges = Vec::from_iter(ranges.flat_map(|time| [time.start, time.end]));
         edges.extend(events.iter().map(|(time, _)| *time).chain([account.opens, stop]));
         edges.sort_unstable();
@@ -98,26 +101,23 @@ impl<'a, P: Clone + Ord> Walk<'a, P> {
             }
             walk.gifts.retain(|gift| gift.time.end > edge);
             while let Some((_, event)) = events.next_if(|(time, _)| *time == edge) {
-                walk.apply(&event);
+                walk.apply(event);
             }
         }
         walk
     }
 
-    fn apply(&mut self, event: &Event<'a, P>) {
-        match *event {
+    fn apply(&mut self, event: Event<'a, P>) {
+        match event {
             Event::WriteOff => {
                 self.credit.clear();
                 self.credit_millis = 0;
             }
-            Event::Grant(Grant { plan, time: GrantTime::Credit { from, millis }, .. }) => {
-                let plans = plan.clone().map(|plan| Plans::of(vec![plan]));
-                self.save(Credit { millis: *millis, plans, bought: *from });
-            }
-            Event::Grant(Grant { time: GrantTime::Period(time), .. }) if time.is_empty() => {}
-            Event::Grant(Grant { plan, kind, time: GrantTime::Period(time) }) => {
+            Event::Credit(credit) => self.save(credit),
+            Event::Period(_, ends) if ends <= self.now => {}
+            Event::Period(Grant { plan, kind, .. }, ends) => {
                 let plans = plan.clone().map_or_else(|| self.continued(), |plan| vec![plan]);
-                let period = Period { time: time.clone(), kind: *kind, plans, names_plan: plan.is_some() };
+                let period = Period { time: self.now..ends, kind: *kind, plans, names_plan: plan.is_some() };
                 if *kind == GrantKind::Paid {
                     self.change_applies_to_credit &= plan.is_none();
                     self.paid.push(period);
@@ -256,18 +256,41 @@ impl<P: Clone + Ord> Plans<P> {
     }
 }
 
-fn events<P>(account: &Account<P>) -> Vec<(u64, Event<'_, P>)> {
-    let start = |grant: &Grant<P>| match &grant.time {
-        GrantTime::Period(time) => time.start,
-        GrantTime::Credit { from, .. } => account.opens.max(*from),
-    };
+fn events<P: Clone + Ord>(account: &Account<P>) -> Vec<(u64, Event<'_, P>)> {
     let write_offs = account.write_offs.iter().map(|time| (*time, Event::WriteOff));
-    let grants = account.grants.iter().map(|grant| (start(grant), Event::Grant(grant)));
+    let grants = account.grants.iter().map(|grant| match grant.time {
+        GrantTime::Period(Range { start, end }) => (start, Event::Period(grant, end)),
+        GrantTime::Credit { from, millis } => {
+            let plans = grant.plan.clone().map(|plan| Plans::of(vec![plan]));
+            (account.opens.max(from), Event::Credit(Credit { millis, plans, bought: from }))
+        }
+    });
     let changes = account.changes.iter().map(|change| (change.starts, Event::Change(change)));
     let mut events =
         Vec::from_iter(write_offs.chain(grants).chain(changes).filter(|(time, _)| *time < NEVER));
     events.sort_by_key(|(time, _)| *time);
-    events
+    joined(&events)
+}
+
+/// Makes one period of those that renew a plan while nothing else happens, so that a long account is quick to walk.
+fn joined<'a, P: Clone + Ord>(events: &[(u64, Event<'a, P>)]) -> Vec<(u64, Event<'a, P>)> {
+    let mut joined = Vec::new();
+    let mut follows_one = false;
+    for together in events.chunk_by(|one, other| one.0 == other.0) {
+        match (joined.last_mut(), together) {
+            (Some((_, Event::Period(last, ends))), [(starts, Event::Period(next, until))])
+                if follows_one
+                    && (*ends, last.kind, next.kind) == (*starts, GrantKind::Paid, GrantKind::Paid)
+                    && starts < until
+                    && last.plan == next.plan =>
+            {
+                *ends = *until;
+            }
+            _ => joined.extend_from_slice(together),
+        }
+        follows_one = together.len() == 1;
+    }
+    joined
 }
 
 /// Ascending ranges without overlaps.
@@ -275,8 +298,8 @@ struct Times(Vec<Range<u64>>);
 
 impl Times {
     /// Joins the ranges that are at most `gap` apart.
-    fn of<'a>(ranges: impl IntoIterator<Item = &'a Range<u64>>, gap: u64) -> Self {
-        let mut ranges = Vec::from_iter(ranges.into_iter().filter(|range| !range.is_empty()).cloned());
+    fn of(ranges: impl Iterator<Item = Range<u64>>, gap: u64) -> Self {
+        let mut ranges = Vec::from_iter(ranges.filter(|range| !range.is_empty()));
         ranges.sort_by_key(|range| range.start);
         ranges.dedup_by(|next, last| {
             let joins = next.start <= last.end.saturating_add(gap);

@@ -7,7 +7,21 @@ use crate::features;
 use events::vocabulary::Event;
 
 /// The events that only `legacy` modules apply.
-const RETIRED: [&str; 3] = ["OperationSettled", "RequestKeyed", "UpdateCreated"];
+const RETIRED: [&str; 13] = [
+    "LicenseCancelled",
+    "LicenseChangeUndone",
+    "LicensePaused",
+    "LicenseRenewed",
+    "LicenseResumed",
+    "LicenseSuspended",
+    "LicenseTokenRecalled",
+    "LicenseToppedUp",
+    "LicenseTransferred",
+    "OperationSettled",
+    "PlanChanged",
+    "RequestKeyed",
+    "UpdateCreated",
+];
 
 /// Before feature level 16, a member of an earlier release could still propose a retired event.
 pub(super) fn is_retired(state: &WorkingState, event: &str) -> bool {

@@ -34,6 +34,9 @@ pub struct BulkChangeView {
     pub waits_until: Option<Timestamp>,
     /// At least part of the change can be undone.
     pub can_be_undone: bool,
+    /// An undo has reverted a part of it, and has not finished.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_partly_undone: bool,
     /// The permission needed to confirm, reject or undo it.
     pub right: String,
     /// While a rule adoption is pending: the text of the rules.
@@ -103,6 +106,7 @@ impl Projector {
             waits_until: change.waits().then(|| change.waits_until()),
             can_be_undone: change.standing == BulkChangeStatus::Done
                 && (is_unchecked || self.undo_of(id, "", "").next().is_some()),
+            is_partly_undone: change.standing == BulkChangeStatus::Done && !change.undo_entries.is_empty(),
             right: change.right.clone(),
             rules: (change.hit_by_rules() > 0)
                 .then(|| change.held_events().into_iter().find_map(rules))

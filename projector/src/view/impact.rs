@@ -296,8 +296,7 @@ impl Projector {
 pub const fn is_harmful_undo(event: &Event) -> bool {
     matches!(
         event,
-        Event::LicenseChangeUndone(_)
-            | Event::BindingChangeUndone(_)
+        Event::BindingChangeUndone(_)
             | Event::LedgerChanged(_)
             | Event::PlanDefined(_)
             | Event::GracePeriodSet(_)

@@ -1,13 +1,9 @@
 //! What read models say while an earlier feature level is in force.
 
 pub(super) use crate::apply::licensing::legacy::infers_plans;
-pub(super) use crate::apply::licensing::v1::legacy::has_single_end_date;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::bulk_change::Harm;
-use crate::state::ledger::Ledger;
-use events::time::Timestamp;
-use events::vocabulary::billing::End;
 
 /// Before feature level 11, devices and licenses had no time of their last change.
 pub(super) fn omits_change_times(state: &WorkingState) -> bool {
@@ -59,16 +55,4 @@ pub(super) fn ignores_terminal_locations(state: &WorkingState) -> bool {
 /// Before feature level 15, terminals could be restricted although nothing showed which was the owner's.
 pub(super) fn restricts_tied_terminals(state: &WorkingState) -> bool {
     !state.has_level(features::HOME_NETWORKS)
-}
-
-/// Before feature level 15, a renewal removed the paid time after its date.
-pub(super) fn renews_by_setting_end(state: &WorkingState) -> bool {
-    !state.has_level(features::EXACT_PAID_TIME)
-}
-
-pub(super) fn renewal_warning(before: &Ledger, after: &Ledger, end: Timestamp) -> Option<String> {
-    let replaced = before.first_effective()..after.first_effective();
-    let mut periods = before.periods().filter(|it| replaced.contains(&it.position) && !it.is_refunded);
-    (before.last_stated().is_some() && periods.any(|it| it.until > End::from_expiry(end)))
-        .then(|| format!("this removes the paid time after {end}"))
 }

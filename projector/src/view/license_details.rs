@@ -126,15 +126,6 @@ pub struct PaymentView {
     pub refund_index: Option<LogIndex>,
 }
 
-impl PaymentView {
-    /// Whether API version 1 recorded it, without a reference from the caller.
-    #[must_use]
-    pub fn is_renewal(&self) -> bool {
-        let renewal = format!("{}{}", crate::state::ledger::RENEWAL_PREFIX, self.index);
-        self.reference.as_ref().is_none_or(|reference| *reference == renewal)
-    }
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct HoldView {
@@ -164,14 +155,6 @@ pub struct PlanView {
     #[serde(default)]
     #[cfg_attr(feature = "schema", schema(required = false))]
     pub grace_seconds: u32,
-}
-
-impl LicenseDetails {
-    /// Whether undoing this change may leave the license without a device.
-    #[must_use]
-    pub fn undo_needs_v2(&self, change: LogIndex) -> bool {
-        self.device.is_none() || self.payments.iter().all(|it| it.index == change && it.kind == "period")
-    }
 }
 
 impl HoldView {

@@ -1,16 +1,14 @@
 //! Warnings about license changes whose result the caller may not expect.
 
 use crate::apply::licensing::timeline::BasePlan;
-use crate::apply::licensing::v1::request::Request;
 use crate::apply::projector::Projector;
 use crate::state::billing::{catalog_key, same_entitlements};
 use crate::state::ledger::{Fact, Hold, Ledger, RENEWAL_PREFIX};
 use crate::state::license::{CodeBatch, CodeStatus, LicenseChange, license_id};
-use crate::state::subscription::{ChangeDetail, Subscription, ends_before};
+use crate::state::subscription::{ChangeDetail, Subscription};
 use crate::view::legacy;
 use crate::vocabulary::CodeKind;
 use events::ids::{CodeDigest, LicenseId};
-use events::span::in_words;
 use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName, LedgerChange, PlanSelection};
 use events::vocabulary::{Event, LedgerChanged, LicenseCreated, PlanDefined};
@@ -35,11 +33,7 @@ impl Projector {
                     self.plan_warning(&event.license, name, starts.unwrap_or_default())
                 }
             },
-            Event::PlanChanged(change) => joined([
-                self.v1_warning(event),
-                self.plan_warning(&change.license, &change.name, change.starts),
-            ]),
-            _ => joined([self.v1_warning(event), self.request_warning(event)]),
+            _ => None,
         }
     }
 
@@ -143,7 +137,10 @@ impl Projector {
         }
         let Subscription { plan, next_plan, .. } = license.subscription;
         let context = state.plan_context(plan);
-        let scheduled = state.plan_in(next_plan).map(|(_, starts)| starts);
+        let scheduled = state
+            .plan_in(next_plan)
+            .map(|(_, starts)| starts)
+            .filter(|_| !state.overtakes_downgrade(at, &after));
         let plan_at = |ledger: &Ledger, time: Timestamp| state.deciding_plan(license, ledger, time);
         let lacking = |mut wanted: Vec<String>, time: Timestamp| {
             let BasePlan { name, entitlements: kept } = plan_at(&after, time)?;
@@ -175,50 +172,14 @@ impl Projector {
     fn moved_dates(&self, at: u32, after: &Ledger) -> Option<String> {
         let state = &self.state;
         let next = state.plan_in(state.licenses.get(at)?.subscription.next_plan);
-        let downgrade = next.zip(state.postponed_downgrade(at, after));
+        let downgrade =
+            next.zip(state.postponed_downgrade(at, after)).filter(|_| !state.overtakes_downgrade(at, after));
         let follows_paid_time = after.cancels_at_period_end() && !state.ledger(at).cancels_at_period_end();
         joined([
             downgrade
                 .map(|((plan, _), starts)| format!("the change to the plan {} moves to {starts}", plan.name)),
             follows_paid_time.then(|| "the cancellation moves to the end of the paid time".to_owned()),
         ])
-    }
-
-    /// Names what a request of API version 1 takes away although it does not ask for that.
-    fn request_warning(&self, event: &Event) -> Option<String> {
-        let state = &self.state;
-        let (id, request) = match event {
-            _ if legacy::has_single_end_date(state) => return None,
-            Event::LicenseRenewed(event) => (event.license, Request::Renew(event.expires)),
-            Event::LicenseToppedUp(event) => (event.license, Request::TopUp(event.code)),
-            Event::LicensePaused(event) => (event.license, Request::Pause(event.until)),
-            _ => return None,
-        };
-        let at = state.license_by_id(&id)?;
-        let license = state.licenses.get(at)?;
-        state.check_request(at, license, request).ok()?;
-        let before = state.ledger(at);
-        let after = state.ledger_after_request(at, license, request);
-        let lost = match request {
-            Request::Renew(end) if legacy::renews_by_setting_end(state) => {
-                legacy::renewal_warning(&before, &after, end)
-            }
-            Request::Renew(end) => {
-                let paid = after.status(state.stamp).paid_until.filter(|paid| *paid > End::from_expiry(end));
-                paid.map(|paid| match paid {
-                    End::At(paid) => {
-                        format!("the license keeps its paid time, and ends {paid} instead of {end}")
-                    }
-                    End::Never => format!("the license is paid without an end, and does not end {end}"),
-                })
-            }
-            Request::TopUp(_) if state.paid_until(at) == Timestamp::ZERO => Some(
-                "the code withdraws the cancellation, and adds no time, because the license has no end"
-                    .to_owned(),
-            ),
-            _ => None,
-        };
-        joined([lost, named_holds("this ends", &self.ended_holds(at, &after))])
     }
 
     /// The holds that are open now, but not in the ledger `after`.
@@ -234,9 +195,11 @@ impl Projector {
         let at = self.state.license_by_id(&event.license)?;
         let ledger = self.state.ledger_after(at, event).ok()?;
         let status = self.state.status_with(at, &ledger);
+        let is_suspended =
+            self.state.is_suspended_by_policy(at) && !self.state.lifts_policy_suspension(at, &event.change);
         let remaining_hold = || {
             let hold = status.active_holds.first().map(|hold| hold.id.name.as_str());
-            let hold = hold.or(self.state.is_suspended_by_policy(at).then_some("a policy's suspension"))?;
+            let hold = hold.or(is_suspended.then_some("a policy's suspension"))?;
             Some(format!("the terminal still does not play, because of: {hold}"))
         };
         let gap = || {
@@ -371,86 +334,6 @@ impl Projector {
     fn was_renewed_after(&self, at: u32, is_start: impl Fn(&LicenseChange) -> bool) -> bool {
         self.state.changes_of(at).rev().take_while(|change| !is_start(change)).any(LicenseChange::is_renewal)
             && self.state.ledger(at).last_stated().is_none()
-    }
-
-    fn v1_warning(&self, event: &Event) -> Option<String> {
-        let state = &self.state;
-        let at = state.resolve_license(*event.description().subjects.first()?)?;
-        let license = state.licenses.get(at)?;
-        let is_pause = |change: &LicenseChange| matches!(change.detail, ChangeDetail::Pause { .. });
-        let (what, route) = match event {
-            Event::LicenseRenewed(event) if event.expires != license.expires => {
-                (self.renewal_warning(at, event.expires)?, "payments")
-            }
-            Event::LicenseResumed(_)
-                if legacy::has_single_end_date(state)
-                    && license.is_paused()
-                    && self.was_renewed_after(at, is_pause) =>
-            {
-                (
-                    "the unused part of the pause is subtracted from the date of the last renewal".to_owned(),
-                    "holds/lift",
-                )
-            }
-            Event::LicenseSuspended(_) if license.is_paused() => {
-                ("this ends the customer's pause".to_owned(), "holds")
-            }
-            Event::LicenseCancelled(event)
-                if state.cancellation(at).is_some()
-                    && ends_before(license.expires, event.ends.max(state.stamp))
-                    && !license.has_ended() =>
-            {
-                (format!("the cancellation stays at {}", license.expires), "cancellation")
-            }
-            Event::PlanChanged(event) if event.starts <= state.stamp => {
-                let current = state.plan_of(license)?;
-                let (next, _) = state.plan_in(license.subscription.next_plan)?;
-                (event.name == current.name && event.entitlements != current.entitlements).then(|| {
-                    (format!("this drops the scheduled change to the plan {}", next.name), "add-ons")
-                })?
-            }
-            Event::LicenseChangeUndone(event) => {
-                let reversal = state.reversal(at, event.change).ok()?;
-                (reversal.to.cancelled_from.is_some() && reversal.to.expires == reversal.from.expires).then(
-                    || {
-                        (
-                            "this undoes another change, and the license stays cancelled".to_owned(),
-                            "cancellation/withdraw",
-                        )
-                    },
-                )?
-            }
-            _ => return None,
-        };
-        Some(format!("{what}; consider /v2/licenses/{}/{route}", state.id_of_license(at)?))
-    }
-
-    fn renewal_warning(&self, at: u32, end: Timestamp) -> Option<String> {
-        let ledger = self.state.ledger(at);
-        let status = ledger.status(self.state.stamp);
-        let license = self.state.licenses.get(at)?;
-        let after =
-            self.state.ledger_after_request(at, license, Request::Renew(end)).status(self.state.stamp);
-        let keeps_more = !ends_before(end, license.expires) && after.paid_until > Some(End::from_expiry(end));
-        Some(match self.state.converted_to(at) {
-            Some(successor) => {
-                format!("this license was converted to {successor}, and its former terminal now plays again")
-            }
-            None if self.state.is_repaid(at) => {
-                "this license was refunded, and its terminal now plays again".to_owned()
-            }
-            None if keeps_more => return None,
-            None if ledger.open_holds(self.state.stamp).any(|hold| hold.id.name == HoldName::Pause) => {
-                "the new end date includes the pause, which is no longer added to it".to_owned()
-            }
-            None if status.credit_millis >= 60_000 => {
-                format!(
-                    "{} of unused credit is no longer added after the new end date",
-                    in_words(status.credit_millis / 60_000 * 60)
-                )
-            }
-            None => return None,
-        })
     }
 }
 

@@ -7,7 +7,7 @@ use crate::state::license::{CodeStatus, LicenseChange, NO_DEVICE, UNASSIGNED};
 use crate::state::subscription::ChangeDetail;
 use crate::view::legacy;
 use crate::vocabulary::{LicenseMove, LicenseOperation};
-use events::ids::{CodeDigest, LicenseId, LogIndex, Slot};
+use events::ids::{CodeDigest, LicenseId, Slot};
 use events::time::Timestamp;
 use events::vocabulary::billing::HoldName;
 
@@ -125,21 +125,10 @@ impl Projector {
         })
     }
 
-    /// Whether the license has an active hold that `LicenseResumed` does not lift.
+    /// Whether a policy has suspended the license.
     #[must_use]
-    pub fn has_v2_hold(&self, license: &LicenseId) -> bool {
-        self.state
-            .license_by_id(license)
-            .is_some_and(|at| self.state.has_active_hold(at, |hold| !hold.is_v1()))
-    }
-
-    /// Whether only a `LedgerChanged` event can undo this change.
-    #[must_use]
-    pub fn is_v2_change(&self, license: &LicenseId, change: LogIndex) -> bool {
-        self.state.license_by_id(license).is_some_and(|at| {
-            let was_undone = |later: &LicenseChange| later.undoes == Some(change) && !later.has_terms();
-            self.state.ledger(at).has_stated(change) || self.state.changes_of(at).any(was_undone)
-        })
+    pub fn is_suspended_by_policy(&self, license: &LicenseId) -> bool {
+        self.state.license_by_id(license).is_some_and(|at| self.state.is_suspended_by_policy(at))
     }
 
     /// When the license with this number last changed, if that is known.

@@ -12,16 +12,14 @@ use crate::view::legacy;
 use crate::vocabulary::{LicenseMove, LicenseOperation, LicenseState};
 use events::ids::{DeviceId, LicenseId, LogIndex};
 use events::time::Timestamp;
-use events::vocabulary::billing::{Actor, HoldAuthority, LedgerChange};
+use events::vocabulary::billing::{Actor, HoldAuthority, HoldName, LedgerChange};
 use events::vocabulary::license::Plan;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
 use events::vocabulary::{
     BindingChangeUndone, CaseDecided, CodeRestored, Event, GracePeriodSet, LedgerChanged, LicenseAssigned,
-    LicenseCancelled, LicenseChangeUndone, LicenseRenewed, LicenseResumed, LicenseSuspended,
-    LicenseTokenRecalled, LicenseTransferred, OperationOrdered, PlanDefined, SourceUnbanned,
-    StolenMarkLifted, UpdateAborted,
+    OperationOrdered, PlanDefined, SourceUnbanned, StolenMarkLifted, UpdateAborted,
 };
 use std::collections::BTreeSet;
 
@@ -142,7 +140,7 @@ impl Projector {
         moves.filter(|done| done.before.is_some() || done.detail == ChangeDetail::None)
     }
 
-    /// One `LicenseChangeUndone` reverts all changes to a license in an entry, so only the first of those is listed.
+    /// One undo reverts all changes to a license in an entry, so only the first of those is listed.
     /// Later entries come last.
     fn moves_of_change<'a>(&'a self, change: &'a BulkChange) -> impl Iterator<Item = &'a LicenseChange> {
         let mut listed = BTreeSet::new();
@@ -227,7 +225,7 @@ impl<'a> Undo<'a> {
         })
     }
 
-    /// Removes the facts that the change stated, for each license the latest first. The API replaces the actor with its caller.
+    /// Removes the facts that the change stated, for each license the latest first.
     fn ledgers(self, change: &'a BulkChange) -> impl Iterator<Item = Vec<Event>> + 'a {
         let state = &self.fold.state;
         change.ledgers.into_iter().flat_map(|(lowest, highest)| lowest..=highest).filter_map(move |at| {
@@ -236,12 +234,7 @@ impl<'a> Undo<'a> {
             let own: BTreeSet<_> =
                 stated.filter(|index| change.entries.binary_search(index).is_ok()).collect();
             let license = state.id_of_license(at).filter(|_| !own.is_empty())?;
-            let undo = |index| {
-                let (by, reason) = self.signature();
-                let actor = Actor { name: by.clone(), authority: HoldAuthority::None };
-                LedgerChanged { license, change: LedgerChange::Undo { change: index }, actor, by, reason }
-                    .into()
-            };
+            let undo = |change| self.ledger_change(license, LedgerChange::Undo { change });
             Some(own.into_iter().rev().map(undo).collect())
         })
     }
@@ -321,8 +314,7 @@ impl<'a> Undo<'a> {
                 let last = self.orders(&device, &[OperationKind::SuspendLicense]).next()?;
                 let license =
                     self.suspended_license(&device).filter(|_| last.directive.id == order.directive.id)?;
-                let (by, reason) = self.signature();
-                Some(vec![LicenseResumed { license, by, reason }.into()])
+                Some(vec![self.lift_suspension(license)])
             }
             _ => None,
         }
@@ -340,15 +332,24 @@ impl<'a> Undo<'a> {
         let state = &self.fold.state;
         let is_resumed =
             state.handle_of(&device).is_some_and(|handle| state.is_resumed_by_reinstatement(handle));
-        if let Some(license) = self.suspended_license(&device).filter(|_| is_resumed) {
-            events.extend(self.suspend(license, device));
+        if is_resumed && self.suspended_license(&device).is_some() {
+            events.push(order(OperationKind::SuspendLicense, Timestamp::ZERO));
         }
         events
     }
 
-    fn suspend(self, license: LicenseId, device: DeviceId) -> [Event; 2] {
+    /// The API replaces the actor with its caller.
+    fn ledger_change(self, license: LicenseId, change: LedgerChange) -> Event {
         let (by, reason) = self.signature();
-        [LicenseSuspended { license, by, reason }.into(), self.recall(license, device)]
+        let actor = Actor { name: by.clone(), authority: HoldAuthority::All };
+        LedgerChanged { license, change, actor, by, reason }.into()
+    }
+
+    fn lift_suspension(self, license: LicenseId) -> Event {
+        self.ledger_change(
+            license,
+            LedgerChange::LiftHold { name: Some(HoldName::Suspension), reference: None },
+        )
     }
 
     fn license_move(self, done: &LicenseChange) -> Option<Vec<Event>> {
@@ -361,7 +362,7 @@ impl<'a> Undo<'a> {
             match state.reversal(at, done.index) {
                 Ok(_) => {
                     return Some(vec![
-                        LicenseChangeUndone { license, change: done.index, by, reason }.into(),
+                        self.ledger_change(license, LedgerChange::Undo { change: done.index }),
                     ]);
                 }
                 Err(Outcome::Declined(Decline::ChangedSince)) if is_suspension => {}
@@ -381,49 +382,29 @@ impl<'a> Undo<'a> {
         if later.any(|later| std::mem::discriminant(&later.what) == std::mem::discriminant(&done.what)) {
             return None;
         }
-        match done.what {
-            LicenseMove::Suspended if now.state == LicenseState::Suspended => {
-                Some(vec![LicenseResumed { license, by, reason }.into()])
+        let assign =
+            |device| LicenseAssigned { license, device: Some(device), swap: false, code: None, by, reason };
+        let event = match done.what {
+            LicenseMove::Suspended if now.state == LicenseState::Suspended => self.lift_suspension(license),
+            LicenseMove::Transferred { from, to } if from == to && !state.is_on_its_device(at) => {
+                assign(from).into()
             }
-            LicenseMove::Transferred { from, to } if from == to => (!state.is_on_its_device(at)).then(|| {
-                vec![
-                    LicenseAssigned { license, device: Some(from), swap: false, code: None, by, reason }
-                        .into(),
-                ]
-            }),
-            LicenseMove::Transferred { from, to } if !now.has_ended() => Some(vec![
-                LicenseTransferred { license, from: to, to: from, by, reason }.into(),
-                self.recall(license, to),
-            ]),
-            LicenseMove::Renewed { .. } => self.cancellation(done, now.has_ended()),
-            _ => None,
-        }
+            LicenseMove::Transferred { from, to } if from != to && !now.has_ended() => assign(from).into(),
+            LicenseMove::Renewed { .. } => self.ledger_change(license, self.former_cancellation(at, done)?),
+            _ => return None,
+        };
+        Some(vec![event])
     }
 
-    /// Undoes a cancellation from before level 12 with a renewal. A renewal also ends an earlier cancellation, and the
-    /// suspension of an ended license, so both are issued again.
-    fn cancellation(self, done: &LicenseChange, has_ended: bool) -> Option<Vec<Event>> {
-        let (state, license, (by, reason)) = (&self.fold.state, done.license, self.signature());
-        let expires = done.cancelled_from.filter(|end| *end == Timestamp::ZERO || *end > state.stamp)?;
-        let mut events =
-            vec![LicenseRenewed { license, expires, by: by.clone(), reason: reason.clone() }.into()];
-        let moves = state.index.moves_of.get(&license)?.iter().rev().filter_map(|at| state.moves.get(*at));
-        let mut switches =
-            moves.clone().filter(|it| matches!(it.what, LicenseMove::Suspended | LicenseMove::Resumed));
-        if has_ended && switches.next().is_some_and(|last| last.what == LicenseMove::Suspended) {
-            events.extend(self.suspend(license, self.fold.license(&license)?.device));
-        }
-        let mut ends =
-            moves.filter(|it| it.index < done.index && matches!(it.what, LicenseMove::Renewed { .. }));
-        if let Some(&LicenseChange {
-            what: LicenseMove::Renewed { expires: ends },
-            cancelled_from: Some(_),
-            ..
-        }) = ends.next()
-        {
-            events.push(LicenseCancelled { license, ends, by, reason }.into());
-        }
-        Some(events)
+    /// Undoes a cancellation from before level 12, which recorded no former terms.
+    fn former_cancellation(self, at: u32, done: &LicenseChange) -> Option<LedgerChange> {
+        let state = &self.fold.state;
+        done.cancelled_from.filter(|end| *end == Timestamp::ZERO || *end > state.stamp)?;
+        let earlier = state.changes_of(at).rfind(|it| it.index < done.index && it.new_end().is_some());
+        Some(match earlier.filter(|it| it.cancelled_from.is_some()) {
+            Some(cancellation) => LedgerChange::Cancel { ends: cancellation.new_end() },
+            None => LedgerChange::WithdrawCancellation,
+        })
     }
 
     /// The commands of these kinds since the device was last reinstated, newest first.
@@ -453,11 +434,6 @@ impl<'a> Undo<'a> {
         let at = state.record(state.handle_of(device)?).license?;
         state.licenses.get(at).filter(|license| license.is_withheld())?;
         state.id_of_license(at)
-    }
-
-    fn recall(self, license: LicenseId, device: DeviceId) -> Event {
-        let (by, reason) = self.signature();
-        LicenseTokenRecalled { license, device, by, reason }.into()
     }
 
     fn signature(self) -> (String, String) {

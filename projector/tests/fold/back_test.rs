@@ -3,16 +3,19 @@
 
 use crate::bans::obey;
 use crate::challenges::{MINUTE, after_a_challenge, asking_before, both_speak, lose_a_challenge};
+use crate::subscriptions::signed;
 use crate::terminal::{self, COMMITTED, Terminal};
 use crate::world::{DAY, HOUR, LOT, World, codes, record_digest, source};
 use events::time::Timestamp;
+use events::vocabulary::billing::{Actor, End, HoldAuthority, HoldName, LedgerChange};
 use events::vocabulary::challenge::abilities::ANSWERS_CHALLENGES;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::rejection::{RejectionReason, TamperReason};
 use events::vocabulary::shared::{FlagKind, OperationKind};
 use events::vocabulary::{
-    AbilitiesSeen, FlagCleared, LicenseSuspended, LicenseTransferred, PoliciesAdopted, ScenariosAdopted,
-    SourceBanned, SourceUnbanned, StepApproved, StepRejected, SubjectAllowed, TamperReported,
+    AbilitiesSeen, FlagCleared, LedgerChanged, LicenseSuspended, LicenseTransferred, PoliciesAdopted,
+    ScenariosAdopted, SourceBanned, SourceUnbanned, StepApproved, StepRejected, SubjectAllowed,
+    TamperReported,
 };
 use projector::policy::SHIPPED;
 use projector::rule::{
@@ -354,6 +357,23 @@ fn a_manual_license_suspension_counts_once_both_live_and_in_a_back_test() {
         let report = tried(&world, TrialRules { rules, ..TrialRules::default() });
         assert_eq!((report.rules[0].raised, report.gained_count, report.lost_count), (flags as u32, 0, 0));
         assert_eq!(Vec::from_iter(report.flags_by_rule.keys()), vec!["payments-taken-back"; flags]);
+    }
+}
+
+#[test]
+fn a_hold_for_debt_or_fraud_is_a_suspension_to_the_rules_and_a_pause_is_not() {
+    for (name, flags) in [(HoldName::Unpaid, 1), (HoldName::Fraud, 1), (HoldName::Pause, 0)] {
+        let mut world = World::new();
+        let rule = "[scenario.payments-taken-back]\non = \"license_suspended\"\ngroup_by = \"reseller\"\n\
+                    capacity = 0\nleak_every = \"10d\"\nraises = \"code_reuse\"\n";
+        world.accept(signed!(ScenariosAdopted { text: rule.to_owned() }));
+        let owner = terminal::alive(&mut world, 1);
+        let license = world.fold.device(owner.slot).unwrap().license().unwrap();
+        let until = End::At(world.now().plus_millis(DAY));
+        let change = LedgerChange::PlaceHold { name, reference: None, starts: None, until };
+        let actor = Actor { name: "ada".into(), authority: HoldAuthority::All };
+        world.accept(signed!(LedgerChanged { license, change, actor }));
+        assert_eq!(world.flags().len(), flags, "{name:?}");
     }
 }
 

@@ -109,7 +109,7 @@ fn a_suspended_license_is_shown_with_who_suspended_it_and_why() {
         told.sentence.contains("is suspended since")
             && told.sentence.ends_with("decided by kim, reason: chargeback")
     );
-    assert!(told.next_step.unwrap().contains("muster license resume lic_"));
+    assert!(told.next_step.unwrap().contains("muster license lift lic_"));
 }
 
 #[test]

@@ -98,7 +98,10 @@ fn is_corrected(world: &World, (kind, days): (u8, u32)) -> bool {
         // A card ended a cancelled lifetime license.
         7 | 8 => view.paid_until() == Some(Timestamp::ZERO),
         // The API sends other events in this case.
-        3 | 4 | 6 => world.fold.has_v2_hold(&id()),
+        3 | 4 | 6 => details
+            .holds
+            .iter()
+            .any(|it| it.status == "active" && it.owner.is_some() && it.name != "suspension"),
         // A voided order kept a later cancellation date.
         9 | 11 => (kind == 11 || days.is_multiple_of(4)) && has_stated_entries && view.cancellation.is_some(),
         // Undoing an earlier change took back the time that an undone pause had added.

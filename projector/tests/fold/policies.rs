@@ -1,13 +1,15 @@
 //! Adopted policies: escalation steps, guards, approvals and simulation.
 
+use crate::subscriptions::signed;
 use crate::terminal::{self, Terminal};
 use crate::world::{DAY, HOUR, World};
 use events::case_number::CaseNumber;
 use events::ids::FlagId;
+use events::vocabulary::billing::{Actor, HoldAuthority, HoldName, LedgerChange};
 use events::vocabulary::policy::Decision;
 use events::vocabulary::shared::{FlagKind, Legitimacy, OperationKind};
 use events::vocabulary::{
-    BreakerTripped, CaseDecided, FlagCleared, FlagConfirmed, HeldStepAllowed, HeldStepDropped,
+    BreakerTripped, CaseDecided, FlagCleared, FlagConfirmed, HeldStepAllowed, HeldStepDropped, LedgerChanged,
     PoliciesAdopted, StepApproved, StepRejected, SubjectAllowed,
 };
 use projector::view::{FlagSubject, LicenseState};
@@ -225,6 +227,24 @@ fn a_license_that_automation_suspended_comes_back() {
     world.wait(6 * HOUR);
     assert_eq!(state(&world), LicenseState::Active);
     assert_eq!(world.fold.cases_of(&about(&terminal))[0].standing, CaseStatus::Ended);
+}
+
+#[test]
+fn staff_lift_the_suspension_of_a_policy_and_a_shop_cannot() {
+    let mut world = World::new();
+    let mut terminal = terminal::alive(&mut world, 1);
+    adopt(&mut world, "{ suspend_license = \"6h\" }");
+    let license = world.fold.device(terminal.slot).unwrap().license().unwrap();
+    let state = |world: &World| world.fold.license(&license).unwrap().state;
+    convict(&mut world, &mut terminal);
+    let lift = |authority| {
+        let change = LedgerChange::LiftHold { name: Some(HoldName::Suspension), reference: None };
+        signed!(LedgerChanged { license, change, actor: Actor { name: "kim".into(), authority } })
+    };
+    assert_eq!(world.tell(lift(HoldAuthority::None)), Outcome::Declined(Decline::HoldNotOwned));
+    assert_eq!(state(&world), LicenseState::Suspended);
+    world.accept(lift(HoldAuthority::AllButFraud));
+    assert_eq!(state(&world), LicenseState::Active);
 }
 
 #[test]

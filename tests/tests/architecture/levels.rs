@@ -147,8 +147,9 @@ fn dispatches_retired_event(line: &str, retired: &str) -> bool {
 #[test]
 fn live_code_reaches_legacy_modules_only_through_a_level_check() {
     let (legacy, live): (Vec<_>, Vec<_>) = product_sources().into_iter().partition(|it| is_legacy(&it.path));
-    let mut legacy_lines = legacy.iter().flat_map(|source| &source.lines);
-    let (_, retired) = legacy_lines.find(|(_, line)| line.starts_with("const RETIRED")).unwrap();
+    let lines = legacy.iter().flat_map(|source| &source.lines).map(|(_, line)| line.as_str());
+    let retired = lines.skip_while(|line| !line.starts_with("const RETIRED"));
+    let retired = &String::from_iter(retired.take_while(|line| *line != "];"));
     let old = Vec::from_iter(legacy.iter().flat_map(functions));
     let checks = checks_among(&old);
     let live_names = BTreeSet::from_iter(live.iter().flat_map(functions).map(|function| function.name));

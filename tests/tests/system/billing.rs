@@ -2,9 +2,11 @@
 
 mod commands;
 mod exports;
+mod misspellings;
+mod paid_time;
 mod results;
+mod second_import;
 mod support;
-mod version_1;
 
 use crate::support::{CommandOutput, muster};
 use events::ids::GATE;

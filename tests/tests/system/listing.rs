@@ -2,7 +2,7 @@
 
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use axum::routing::{get, post};
+use axum::routing::get;
 use axum::{Json, Router};
 use axum_server::tls_rustls::RustlsConfig;
 use events::ids::{ClusterId, CodeBatchId, DeviceId, LicenseId};
@@ -67,11 +67,6 @@ async fn licenses(
 }
 
 /// Simulates a lost response: the request may have been applied.
-async fn lost() -> (StatusCode, Json<Value>) {
-    let refusal = json!({ "code": "UNKNOWN", "message": "no answer", "what_to_do": "post the same again" });
-    (StatusCode::GATEWAY_TIMEOUT, Json(refusal))
-}
-
 async fn issues(Query(query): Query<QueryParameters>) -> Json<Value> {
     let number = if query.contains_key("after") { 2 } else { 1 };
     let issue = json!({
@@ -98,8 +93,6 @@ impl Node {
         let goes_on = watch::Sender::new(false);
         let app = Router::new()
             .route("/v1/licenses", get(licenses))
-            .route("/v1/licenses/{id}", get(async || Json(license(1))))
-            .route("/v1/licenses/{id}/renew", post(lost))
             .route("/v1/codes", get(issues))
             .with_state((said, goes_on.subscribe()));
         let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -207,20 +200,4 @@ async fn code_issues_are_listed_through_the_last_page() {
     let batches: Vec<_> = shown["batches"].as_array().unwrap().iter().map(|issue| &issue["batch"]).collect();
     assert_eq!(batches, [&json!(CodeBatchId::from_bytes([1; 8])), &json!(CodeBatchId::from_bytes([2; 8]))]);
     assert!(shown["next"].is_null(), "{shown}");
-}
-
-/// Days are added to the license's current expiry, so a retry would add them twice.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_renewal_by_days_whose_response_is_lost_prints_the_end_date_to_retry_with() {
-    let node = Node::start().await;
-    let id = LicenseId::from_bytes([1; 16]).to_string();
-    let renew = ["license", "renew", &id, "--days", "30", "--reason", "paid"];
-    let ran = node.command(&renew).stderr(Stdio::piped()).output().await.unwrap();
-    let said = String::from_utf8(ran.stderr).unwrap();
-    let until = said.split("--until ").nth(1).and_then(|rest| rest.split('`').next()).expect(&said);
-    assert_eq!(ran.status.code(), Some(3), "{said}");
-    let exact = ["license", "renew", &id, "--until", until, "--reason", "paid"];
-    let ran = node.command(&exact).stderr(Stdio::piped()).output().await.unwrap();
-    let said = String::from_utf8(ran.stderr).unwrap();
-    assert!(ran.status.code() == Some(3) && said.contains("UNKNOWN"), "the time is understood: {said}");
 }

@@ -85,21 +85,15 @@ async fn codes_that_are_registered_late_grant_the_sold_terms_and_licenses_can_be
     let (id, owner) = (licenses[0]["license"].as_str().unwrap(), licenses[0]["device"].as_str().unwrap());
     let taken = licenses[1]["device"].as_str().unwrap();
 
-    let done = desk.license(&["suspend", id]);
-    assert_eq!(done["license"]["state"], "suspended", "{done}");
-    assert_eq!(desk.license(&["suspend", id])["duplicate"], true);
-    assert_eq!(desk.license(&["resume", id])["license"]["state"], "active");
+    let done = desk.license(&["hold", id, "unpaid"]);
+    assert_eq!(done["license"]["term"]["status"], "on_hold", "{done}");
+    assert_eq!(desk.license(&["hold", id, "unpaid"])["duplicate"], true);
+    assert_eq!(desk.license(&["lift", id, "unpaid"])["license"]["term"]["status"], "active");
 
-    desk.refused(&["transfer", id, "--to", taken], "without a license");
-    desk.refused(&["transfer", id, "--from", &spare, "--to", &spare], "license statement");
-    let done = desk.license(&["transfer", id, "--to", &spare]);
+    desk.refused(&["assign", id, "--to", taken], "without a license");
+    let done = desk.license(&["assign", id, "--to", &spare]);
     assert_eq!(done["license"]["device"], spare.as_str(), "{done}");
     assert_ne!(spare, owner);
-
-    let before = desk.done(&["license", "show", id])["expires"].clone();
-    let done = desk.license(&["renew", id, "--days", "30"]);
-    assert_ne!(done["license"]["expires"], before, "{done}");
-    desk.refused(&["renew", id, "--until", "1d"], "not before the current one");
 
     let done = desk.license(&["reissue", id, "--out", "again.csv"]);
     assert_eq!(done["duplicate"], false, "{done}");
@@ -146,25 +140,23 @@ async fn a_terminal_stops_when_its_license_is_cancelled_or_its_order_voided_and_
     };
     let device = home.device.to_string();
     let reason = || desk.done(&["device", "show", &device])["summary"]["service"]["reason"].take();
-    let license = desk.done(&["license", "show", "--device", &device]);
+    let license = desk.done(&["license", "statement", "--device", &device]);
     let id = license["license"].as_str().unwrap();
     plays(true).await;
 
-    let ends = desk.license(&["cancel", id, "--on", "2h"])["license"]["expires"].as_u64().unwrap();
+    let ends = desk.license(&["cancellation", id, "--on", "2h"])["license"]["term"]["ends"].as_u64().unwrap();
     let ends_then = |state: &Value| state["until"].as_u64().is_some_and(|until| until.abs_diff(ends) < 1_000);
     until_player_hears(&socket, "a token that ends with the license", ends_then).await;
-    desk.license(&["cancel", id, "--now"]);
+    desk.license(&["cancellation", id, "--now"]);
     plays(false).await;
     assert_eq!(reason(), "cancelled");
-    std::fs::write(desk.dir.join("paid.csv"), format!("license;action;ends\n{id};Renew;never\n")).unwrap();
-    desk.license(&["change", "--list", "paid.csv"]);
+    desk.license(&["cancellation", id, "--withdraw"]);
     plays(true).await;
 
     desk.done(&["code", "issue", "--count", "1", "--out", "lost.csv", "--order", "order 9"]);
     let replace = ["code", "replace", "--order", "order 9", "--out", "new.csv", "--reason", "lost"];
     assert_eq!([&desk.done(&replace)["duplicate"], &desk.done(&replace)["duplicate"]], [false, true]);
     desk.done(&["license", "reference", id, "order 8"]);
-    // Without the ledger, a void also ends a license that was renewed.
     let void = serde_json::json!({ "reference": "order 8", "reason": "refund" });
     let voided: Value = staged.stage.cluster.api.post("/v1/sales/void", &void).await.unwrap();
     assert_eq!(voided["licenses"], 1);
@@ -198,12 +190,13 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     );
     let change = |verb, flags: &[&str]| desk.license(&[&[verb, id], flags].concat())["license"].take();
     let days =
-        |license: Value| (license["expires"].as_u64().unwrap() - paid) / ops_present::times::DAY_MILLIS;
+        |license: Value| (license["term"]["ends"].as_u64().unwrap() - paid) / ops_present::times::DAY_MILLIS;
 
     let last_day = &events::time::Timestamp::from_millis(paid).to_string()[..10];
-    assert_eq!(change("cancel", &["--on", last_day])["expires"], paid);
-    change("cancel", &["--now"]);
-    assert_eq!(days(change("renew", &["--days", "30"])), 30);
+    assert_eq!(change("cancellation", &["--on", last_day])["term"]["ends"], paid);
+    change("cancellation", &["--now"]);
+    change("cancellation", &["--withdraw"]);
+    assert_eq!(days(change("pay", &["--reference", "a", "--credit", "30d"])), 30);
 
     let issued = desk.done(&words(
         "code issue --count 2 --out cards.csv --top-up --for 10d --plan sports --entitlement football",
@@ -216,9 +209,9 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     );
     let cards = desk.done(&["code", "list", "--batch", batch]);
     let [card, spare] = [0, 1].map(|at| cards[at]["license"].as_str().unwrap());
-    assert_eq!(days(change("top-up", &["--code-id", card])), 40);
-    assert_eq!(change("change-plan", &["--plan", "sports"])["plan"]["entitlements"][0], "football");
-    assert_eq!(change("pause", &["--until", "60d"])["state"], "suspended");
+    assert_eq!(days(change("pay", &["--code", card])), 40);
+    assert_eq!(change("set", &["--plan", "sports", "--yes"])["entitlements"][0], "football");
+    assert_eq!(change("hold", &["pause", "--until", "60d"])["term"]["status"], "paused");
     assert_eq!(days(change("undo", &[])), 40);
     assert_eq!(change("cancel", &["--now", "--keep-code", "rest.csv"])["cancellation"]["repaid"], true);
     let again =
@@ -226,10 +219,7 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     assert!(again.stderr.contains("no paid time"), "{}", again.stderr);
     assert!(!desk.dir.join("twice.csv").exists(), "a refused code must not stay in a file");
     assert_eq!(days(change("undo", &[])), 40);
-    // The pause had moved the end date later.
-    assert_eq!(days(change("renew", &["--days", "5"])), 45);
-    let shown = desk.ran(&["license", "show", id]).stdout;
-    assert!(shown.contains("entitlements  football") && shown.contains("token sequence number"), "{shown}");
+    assert_eq!(days(change("pay", &["--reference", "b", "--credit", "5d"])), 45);
 
     desk.done(&["code", "void", "--batch", batch, "--reason", "lost in the mail"]);
     assert_eq!(desk.done(&["code", "restore", "--id", spare, "--reason", "it came"])["duplicate"], false);
@@ -237,6 +227,9 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     assert_eq!(desk.done(&words("code list --resellers"))[1]["issued"], 2);
 
     let all = first["batch"].as_str().unwrap();
+    std::fs::write(desk.dir.join("list.csv"), format!("license;action;ends\n{id};Suspend;\n")).unwrap();
+    desk.license(&["change", "--list", "list.csv", "--hold", "fraud"]);
+    assert_eq!(change("lift", &["fraud"])["holds"].as_array().unwrap().last().unwrap()["name"], "fraud");
     let renewed = desk.license(&["change", "--batch", all, "--action", "renew", "--ends", "2099-12-31"]);
     assert_eq!(renewed.as_array().unwrap().len(), 8);
     let large = desk.done(&words("bulk-change list"))[0]["id"].to_string();
@@ -244,9 +237,9 @@ async fn the_command_line_runs_a_subscription_and_loses_no_paid_time() {
     assert!(table.lines().nth(1).unwrap().split("  ").any(|cell| cell.trim() == "8"), "{table}");
     let undo = |flag| desk.done(&["bulk-change", "undo", &large, "--reason", "the wrong year", flag]);
     assert_eq!(undo("--dry-run")["count"], 8);
-    assert_ne!(days(desk.done(&["license", "show", id])), 45, "a dry run changes nothing");
+    assert_ne!(days(desk.done(&["license", "statement", id])), 45, "a dry run changes nothing");
     undo("--yes");
-    assert_eq!(days(desk.done(&["license", "show", id])), 45);
+    assert_eq!(days(desk.done(&["license", "statement", id])), 45);
 
     desk.done(&["device", "mark-stolen", device, "--reason", "gone"]);
     assert_eq!(desk.done(&words("device list --reason stolen"))[0]["device"], device);

@@ -50,7 +50,7 @@ fn a_usage_error_shows_a_complete_command() {
         ("audit --license x", "muster license statement $license"),
         ("node list", "muster member list"),
         ("rollout start 2.0 --percent 10", "muster rollout sign --key"),
-        ("license cancel --reason x", "muster license cancellation $license"),
+        ("license cancellation --reason x", "muster license cancellation $license"),
     ] {
         Person(folder.path()).sees(line, 2, &[example]);
     }
@@ -67,7 +67,7 @@ async fn typed_input_is_parsed_as_intended_or_refused() {
     let are_heard = |devices: &Value| devices.as_array().unwrap().iter().all(|one| one["source"].is_string());
     let devices = until("a heartbeat of each", || Some(person.gets("device list")).filter(are_heard)).await;
     let (device, other) = (text(&devices[0]["device"]), text(&devices[1]["device"]));
-    let license = person.gets(&format!("license show --device {device}"));
+    let license = person.gets(&format!("license statement --device {device}"));
     let lot = staged.stage.burned.lot.to_string();
     terms(&person, text(&license["license"]));
     names(&person, device, &license);
@@ -97,9 +97,13 @@ fn terms(person: &Person<'_>, license: &str) {
     person.sees(&format!("{issue} a.csv --for 12m"), 2, &["12min for minutes, or 12months"]);
     person.sees(&format!("{issue} a.csv --for 12w --reseller Büro~Süd"), 0, &["84 days", "3 days"]);
     person.sees(&format!("{issue} b.csv --for 99999d --allow-distant-date"), 0, &["99999 days"]);
-    person.sees(&format!("license renew {license} --reason paid --until 12m"), 2, &["is ambiguous"]);
-    let for_ever = format!("license renew {license} --reason paid --until 9999-12-31");
-    person.sees(&for_ever, 0, &["warning: the end date 9999-12-31"]);
+    person.sees(
+        &format!("license pay {license} --reference a --reason paid --until 12m"),
+        2,
+        &["is ambiguous"],
+    );
+    let for_ever = format!("license pay {license} --reference a --reason paid --until 9999-12-31");
+    person.sees(&for_ever, 2, &["--allow-distant-date"]);
 }
 
 fn names(person: &Person<'_>, device: &str, license: &Value) {
@@ -122,7 +126,7 @@ fn short_ids(person: &Person<'_>, (device, other): (&str, &str), license: &Value
     person.sees(&format!("device explain {few}"), 0, &[&format!("{device} is legitimate")]);
     person.sees("device show büro~süd", 0, &[device]);
     let (id, batch) = (text(&license["license"]), text(&license["batch"]));
-    assert_eq!(person.gets(&format!("license show {}", &id[4..10]))["license"], id);
+    assert_eq!(person.gets(&format!("license statement {}", &id[4..10]))["license"], id);
     assert!(person.gets(&format!("license list --batch={}", &batch[..9]))[0].is_object());
     assert!(person.gets(&format!("device list --lot {}", &lot[4..9]))[0].is_object());
 

@@ -4,7 +4,7 @@ use super::access::{Caller, forbidden};
 use crate::api::ApiState;
 use crate::api::http::refusal::Refused;
 use events::time::{HOUR_MILLIS, Timestamp};
-use events::vocabulary::{Event, LicenseAssigned, LicenseResumed, LicenseSuspended};
+use events::vocabulary::{Event, LicenseAssigned};
 use nodes_api::roles::{AccessRole, CallerRole, Right};
 use std::collections::BTreeSet;
 
@@ -22,7 +22,6 @@ pub(in crate::api) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Ev
         details.is_some_and(|it| it.holds.iter().any(|hold| hold.name == "fraud" && hold.is_open()))
     };
     let obstacle = |event: &Event| match event {
-        Event::LicenseTransferred(_) => Some("transfer a license".to_owned()),
         Event::LicenseAssigned(LicenseAssigned { license, device: to @ Some(_), .. }) => {
             let from = state.read(|projector| projector.license_details(license)?.device);
             (from.is_some() && from != *to).then(|| "transfer a license".to_owned())
@@ -30,9 +29,7 @@ pub(in crate::api) fn limit_shop(state: &ApiState, caller: &Caller, events: &[Ev
         Event::LicenseAssigned(LicenseAssigned { license, .. }) if has_fraud_hold(license) => {
             Some(format!("detach {license}, which has a fraud hold"))
         }
-        Event::LicenseAssigned(LicenseAssigned { license, .. })
-        | Event::LicenseResumed(LicenseResumed { license, .. })
-        | Event::LicenseSuspended(LicenseSuspended { license, .. }) => {
+        Event::LicenseAssigned(LicenseAssigned { license, .. }) => {
             state.read(|projector| projector.is_suspended_by_order(license)).then(|| {
                 format!("change the suspension of {license}, which was imposed by a policy or an operator")
             })

@@ -105,10 +105,10 @@ fn advised(state: &ApiState, license: LicenseId, refused: Refused) -> Refused {
 pub(super) struct ListRow {
     pub(super) license: LicenseId,
     pub(super) event: Event,
-    /// It is committed in the same entry, unless `event` would be declined.
-    pub(super) follower: Option<Event>,
+    /// They are committed in the same entry, unless `event` would be declined.
+    pub(super) followers: Vec<Event>,
     /// Tells the caller what was done.
-    pub(super) note: Option<&'static str>,
+    pub(super) note: Option<String>,
 }
 
 /// Commits the rows that would change something in one entry, so that repeating a list does not grow the log.
@@ -136,18 +136,18 @@ pub(super) async fn commit_list(
     for (row, item) in rows.into_iter().enumerate() {
         results.push(match item {
             Err(refused) => rejected(row, refused),
-            Ok(ListRow { license, event, follower, note }) => {
+            Ok(ListRow { license, event, followers, note }) => {
                 let (mut outcome, warning) = state.read(|projector| {
                     (projector.expected_outcome(&event), projector.license_warning(&event))
                 });
-                if outcome == Outcome::Duplicate && follower.is_some() {
+                if outcome == Outcome::Duplicate && !followers.is_empty() {
                     outcome = Outcome::Accepted;
                 }
                 if outcome == Outcome::Accepted && !validate_only {
-                    proposed.push((row, license, 1 + follower.iter().len()));
-                    events.extend([event].into_iter().chain(follower));
+                    proposed.push((row, license, 1 + followers.len()));
+                    events.extend([event].into_iter().chain(followers));
                 }
-                result(row, license, &outcome, joined([note.map(str::to_owned), warning]))
+                result(row, license, &outcome, joined([note, warning]))
             }
         });
     }

@@ -2,7 +2,7 @@
 
 use super::commit::{Target, commit_list};
 use super::devices::device_named;
-use super::import_holds;
+use super::import_row::ImportRow;
 use crate::api::ApiState;
 use crate::api::devices::naming::name;
 use crate::api::http::extract::{UnchangedSince, Write};
@@ -19,6 +19,7 @@ use nodes_api::billing::{
     CreateLicense, ImportLicenses, ImportedLicense, LicenseChanged, LicenseResults, SetCustomer,
 };
 use nodes_api::roles::Right;
+use projector::names::same;
 use projector::view::LicenseDetails;
 
 const DEFAULT_RESELLER: &str = "direct";
@@ -51,12 +52,42 @@ pub(in crate::api) async fn import_licenses(
             return Err(Refused::malformed("expected one of `paid_until`, `endless` and `unpaid`"));
         }
         let enabled = row.enabled;
+        let row = ImportedLicense { reference: spelled_as_known(&state, &row), ..row };
         let event = creation(&state, row, body.reseller.as_deref(), signature.clone())?;
         state.read(|projector| {
-            import_holds::row(projector, &actor, projector.continued_import(event), enabled)
+            ImportRow::new(projector, projector.continued_import(event)).plan(&actor, enabled)
         })
     };
-    commit_list(&state, key, body.licenses.into_iter().map(row).collect(), body.validate_only).await
+    let rows = Vec::from_iter(body.licenses.into_iter().map(row));
+    let is_older = rows.iter().flatten().any(|it| it.is_older);
+    let doubtful = rows.iter().flatten().filter(|it| it.changes_terms && (is_older || it.reverses_an_import));
+    if let count @ 1.. = doubtful.count()
+        && !body.allow_older
+    {
+        return Err(Refused::conflict(
+            "older_export",
+            format!(
+                "this export may be older than an earlier import, whose plans or holds it would undo ({count} in all)"
+            ),
+            "if it is the newest, pass --allow-older, or `allow_older` in the API",
+        ));
+    }
+    commit_list(&state, key, rows.into_iter().map(|it| Ok(it?.row)).collect(), body.validate_only).await
+}
+
+/// A spreadsheet or another export may change the case of a customer's reference.
+fn spelled_as_known(state: &ApiState, row: &ImportedLicense) -> Option<String> {
+    let reference = row.reference.as_deref()?.trim();
+    let known = state.read(|projector| {
+        let licenses = projector.licenses_with_reference(reference);
+        let licenses = licenses.filter_map(|(at, _)| projector.license_details_numbered(at));
+        let own = licenses.filter(|it| it.customer.as_ref().is_some_and(|it| same(it, row.customer.trim())));
+        Vec::from_iter(own.filter_map(|it| it.reference))
+    });
+    match &known[..] {
+        [only] => Some(only.clone()),
+        _ => row.reference.clone(),
+    }
 }
 
 pub(in crate::api) async fn set_customer(

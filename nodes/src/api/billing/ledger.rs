@@ -11,14 +11,14 @@ use crate::api::licensing::codes;
 use crate::api::writes::write::author_and_reason;
 use events::ids::LicenseId;
 use events::time::Timestamp;
+use events::vocabulary::LedgerChanged;
 use events::vocabulary::billing::{End, HoldName, LedgerChange, ServicePeriod};
-use events::vocabulary::{Event, LedgerChanged};
 use nodes_api::billing::{
     LicenseChanged, LicenseResults, LiftHold, PaymentRow, PlaceHold, RecordPayment, RecordPayments,
     RefundPayment, SetCancellation,
 };
 use nodes_api::{ROWS_MAX, SwitchLicense, UndoLicenseChange, UseCode};
-use projector::Decline;
+use projector::{Decline, Projector, features};
 
 /// A month in milliseconds, sent by mistake, exceeds this.
 const CREDIT_SECONDS_MAX: u64 = 25 * 366 * 86_400;
@@ -59,7 +59,7 @@ pub(in crate::api) async fn record_payments(
             by: by.clone(),
             reason: reason.clone(),
         };
-        Ok(ListRow { license, event: event.into(), follower: None, note: None })
+        Ok(ListRow { license, event: event.into(), followers: Vec::new(), note: None })
     };
     commit_list(&state, key, body.payments.into_iter().map(row).collect(), false).await
 }
@@ -109,6 +109,7 @@ pub(in crate::api) async fn lift_hold(
     Write { body, caller, key, .. }: Write<LiftHold>,
 ) -> ApiResult<LicenseChanged> {
     let name = hold_name(&body.name, &HoldName::ALL)?;
+    require_liftable(&target.state, &target.license, name)?;
     let reference = body.reference.map(|text| required("reference", text)).transpose()?;
     let change = match body.index {
         Some(index) => {
@@ -151,54 +152,21 @@ pub(in crate::api) async fn undo_ledger_change(
     target.change_ledger(key, &caller, (body.by, body.reason), change).await
 }
 
-/// What a row of a list means with `use_ledger`.
-pub(in crate::api) fn ledger_change_of(
+/// Before feature level 16, a lift would leave a policy's suspension in place.
+pub(in crate::api) fn require_liftable(
     state: &ApiState,
-    row: &Event,
+    license: &LicenseId,
     hold: HoldName,
-) -> Option<(LicenseId, LedgerChange)> {
-    // A reference that was refunded or lifted has no effect again, so only one that is still in effect is repeated.
-    let reference = |license: &LicenseId, kind: &str, end: Timestamp| {
-        let details = state.read(|projector| projector.license_details(license))?;
-        let prefix = format!("{kind}-{}-", end.as_millis() / 1_000);
-        let payments =
-            details.payments.into_iter().filter(|it| !it.refunded && !it.superseded).map(|it| it.reference);
-        let holds = details.holds.into_iter().filter(|it| it.is_open()).map(|it| it.reference);
-        let known = payments.chain(holds).flatten().find(|it| it.starts_with(&prefix));
-        Some(known.unwrap_or_else(|| format!("{prefix}{}", details.version)))
-    };
-    Some(match row {
-        Event::LicenseRenewed(row) => {
-            let reference = reference(&row.license, "renewal", row.expires)?;
-            (
-                row.license,
-                LedgerChange::PayPeriod { reference, starts: None, until: End::from_expiry(row.expires) },
-            )
-        }
-        Event::LicenseCancelled(row) => {
-            (row.license, LedgerChange::Cancel { ends: Some(row.ends).filter(|end| *end != Timestamp::ZERO) })
-        }
-        Event::LicensePaused(row) => {
-            let reference = Some(reference(&row.license, "pause", row.until)?);
-            (
-                row.license,
-                LedgerChange::PlaceHold {
-                    name: HoldName::Pause,
-                    reference,
-                    starts: None,
-                    until: End::At(row.until),
-                },
-            )
-        }
-        Event::LicenseSuspended(row) => (
-            row.license,
-            LedgerChange::PlaceHold { name: hold, reference: None, starts: None, until: End::Never },
-        ),
-        Event::LicenseResumed(row) => {
-            (row.license, LedgerChange::LiftHold { name: Some(hold), reference: None })
-        }
-        _ => return None,
-    })
+) -> Result<(), Refused> {
+    let stays = |it: &Projector| it.is_suspended_by_policy(license) && !it.has_level(features::TIMELINE);
+    match hold == HoldName::Suspension && state.read(stays) {
+        true => Err(Refused::conflict(
+            "suspended_by_policy",
+            "a policy has suspended the license, and lifting that needs feature level 16",
+            "reverse its case with `muster case decide`, or finish the upgrade",
+        )),
+        false => Ok(()),
+    }
 }
 
 fn payment(row: PaymentRow) -> Result<LedgerChange, Refused> {

@@ -4,7 +4,7 @@ mod commit;
 pub(super) mod creation;
 pub(super) mod details;
 pub(super) mod devices;
-mod import_holds;
+mod import_row;
 pub(super) mod ledger;
 pub(super) mod plans;
 pub(super) mod quotas;

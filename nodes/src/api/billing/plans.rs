@@ -65,7 +65,7 @@ pub(in crate::api) async fn select_plan(
     Write { body, caller, key, .. }: Write<SelectPlan>,
 ) -> ApiResult<LicenseChanged> {
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
-    let (name, entitlements) = plan_for_change(&target.state, &target.license, body.plan, None)?;
+    let (name, entitlements) = plan_for_change(&target.state, &target.license, body.plan)?;
     let selection = PlanSelection::Plan { name, entitlements, starts: body.starts };
     let event = PlanSelected { license: target.license, selection, by, reason };
     target.commit(key, event.into()).await

@@ -8,7 +8,7 @@ use crate::api::licensing::licenses;
 use crate::api::writes::write::{author_and_reason, commit, done, propose};
 use axum::Json;
 use events::ids::{DeviceId, LicenseId};
-use events::vocabulary::{DeviceMarkedStolen, LicenseTransferred, StolenMarkLifted};
+use events::vocabulary::{DeviceMarkedStolen, LicenseAssigned, StolenMarkLifted};
 use nodes_api::roles::Right;
 use nodes_api::{Done, MarkStolen, StolenDone, SwitchLicense};
 use projector::Projector;
@@ -26,7 +26,9 @@ pub(in crate::api) async fn mark_stolen(
         caller.require(&state, Right::License)?;
         freshness::require_current(&state).await?;
         let moved = state.read(|projector| license_to_move(projector, device, to))?;
-        events.push(LicenseTransferred { license: moved, from: device, to, by, reason }.into());
+        events.push(
+            LicenseAssigned { license: moved, device: Some(to), swap: false, code: None, by, reason }.into(),
+        );
         license = Some(moved);
     }
     let (index, outcomes) = propose(&state, key, events).await?;

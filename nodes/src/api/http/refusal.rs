@@ -205,7 +205,7 @@ impl Refused {
                 "copy the reference from `muster license statement …`; it is case-sensitive"
             }
             Decline::AddsNothing => {
-                "check its dates against `muster license statement …`; to add time after the paid time, record credit"
+                "compare it with `muster license statement …`; after the paid time, record credit, and after a refund, use a new reference"
             }
             Decline::OutsideCatalog => {
                 "give it an end, and at most the entitlements and the lease of its plan in `muster plan list`"

@@ -285,16 +285,13 @@ pub(in crate::api) fn plan_for_change(
     state: &ApiState,
     license: &events::ids::LicenseId,
     name: String,
-    entitlements: Option<Vec<String>>,
 ) -> Result<(String, Vec<String>), Refused> {
     let known = |projector: &projector::Projector| {
         let present = projector.license(license).map(|license| license.plan);
         let present = present.filter(|plan| projector::names::same(&plan.name, name.trim()));
         present.or_else(|| projector.plan_named(name.trim()).cloned())
     };
-    let plan = match entitlements {
-        Some(entitlements) => checked(Plan { name, entitlements, term_seconds: 0, lease_seconds: 1 })?,
-        None => state.read(known).ok_or_else(|| {
+    let plan = state.read(known).ok_or_else(|| {
             let name = name.escape_debug().to_string();
             let missing = state.read(|projector| projector.unknown_catalog_plan(&name));
             let missing = missing.unwrap_or_else(|| format!("the plan `{name}` is not in the catalog"));
@@ -304,7 +301,6 @@ pub(in crate::api) fn plan_for_change(
                 why,
                 "check the name with `muster plan list` or `muster code list`, or define it with `muster plan set`",
             )
-        })?,
-    };
+        })?;
     Ok((plan.name, plan.entitlements))
 }

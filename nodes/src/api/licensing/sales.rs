@@ -13,7 +13,7 @@ use crate::api::writes::write_guard::with_warning;
 use axum::Json;
 use events::ids::{CodeDigest, LicenseId};
 use events::limits::{CODES_PER_EVENT_MAX, CODES_PER_ISSUE_MAX};
-use events::vocabulary::billing::LedgerChange;
+use events::vocabulary::billing::{Actor, HoldAuthority, LedgerChange};
 use events::vocabulary::{CodeReplaced, Event, LedgerChanged, SaleVoided};
 use nodes_api::{CodeFate, CodeReplacement, ReplaceCode, SaleDone, SalePage, SaleQuery, SoldCode, VoidSale};
 use projector::names::same;
@@ -96,15 +96,17 @@ pub(in crate::api) async fn void(
         state.read(|projector| of_one_seller(projector, codes, body.reseller.as_deref()))?;
     let mut kept = Vec::new();
     codes.retain(|code| {
-        let payments = state.read(|projector| payments_of_order(projector, code, body.use_ledger));
+        let payments = state.read(|projector| payments_of_order(projector, code));
         payments.map(|payments| kept.push((license_of(code), payments))).is_none()
     });
+    // An order may have no payment left. Staff would be refused its refund, as if they had mistyped a reference.
+    let actor = Actor { authority: HoldAuthority::None, ..caller.actor(&state) };
     let refund = |license, reference: &String| {
         let change = LedgerChange::Refund { reference: reference.clone() };
         Event::from(LedgerChanged {
             license,
             change,
-            actor: caller.actor(&state),
+            actor: actor.clone(),
             by: by.clone(),
             reason: reason.clone(),
         })
@@ -157,9 +159,8 @@ pub(in crate::api) async fn void(
 }
 
 /// The references of the payments that an order has made for this code's license, if the customer has also paid outside
-/// that order. A prepaid order has paid with its code, and a subscription with everything but cards. A renewal names no
-/// order, so only the caller knows whether it is another payment.
-fn payments_of_order(projector: &Projector, code: &CodeDigest, keeps_renewals: bool) -> Option<Vec<String>> {
+/// that order. A prepaid order has paid with its code, and a subscription with everything but cards.
+fn payments_of_order(projector: &Projector, code: &CodeDigest) -> Option<Vec<String>> {
     let id = license_of(code);
     let license = projector
         .license_details(&id)
@@ -183,9 +184,9 @@ fn payments_of_order(projector: &Projector, code: &CodeDigest, keeps_renewals: b
             (None, _) if payment.until.is_some_and(|until| until <= projector.stamp()) => {}
             // Only ending the license removes such time.
             (None, _) if is_subscription && payment.kind == "end_set" => return None,
-            _ if payment.is_renewal() && !keeps_renewals => {}
-            // An opening balance that includes only renewals counts as one.
-            _ if is_first && !has_merged_payments(projector, &license, keeps_renewals) => {}
+            // A balance of merged payments. Its cards are counted already.
+            (None, _) if is_subscription => {}
+            _ if is_first && !has_merged_payments(projector, &license, true) => {}
             _ => has_others |= !payment.goodwill,
         }
     }
@@ -201,10 +202,10 @@ fn merged_changes(license: &LicenseDetails) -> impl Iterator<Item = &LicenseMove
 }
 
 /// Whether the license's opening balance includes a renewal, or a top-up of another order.
-fn has_merged_payments(projector: &Projector, license: &LicenseDetails, keeps_renewals: bool) -> bool {
+fn has_merged_payments(projector: &Projector, license: &LicenseDetails, with_renewals: bool) -> bool {
     merged_changes(license).any(|change| match (change.operation, change.code) {
         (None, _) => {
-            keeps_renewals
+            with_renewals
                 && matches!(change.what, LicenseMove::Renewed { .. })
                 && !change.cancelled
                 && change.undoes.is_none()

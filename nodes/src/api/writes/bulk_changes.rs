@@ -15,14 +15,18 @@ use events::ids::LogIndex;
 use events::time::Timestamp;
 use events::vocabulary::{Event, LargeChangeConfirmed, LargeChangeRejected, LargeChangeUndone};
 use nodes_api::roles::Right;
-use nodes_api::{BulkChangeDecision, BulkChangeDone, BulkChangePage, BulkChangeQuery};
+use nodes_api::{BulkChangeDecision, BulkChangeDone, BulkChangePage, BulkChangeQuery, UNDO_UNFINISHED};
 use projector::view::{BulkChangeStatus, BulkChangeView, ImpactEffect, is_harmful_undo};
 use projector::{Decline, Outcome};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// An applied change is listed as current for this long.
 const CURRENT_MILLIS: u64 = 86_400_000;
 /// Terminals per log entry of an undo. Heartbeats wait while the projector applies the entry.
 const UNDONE_AT_ONCE: usize = 250;
+/// A larger undo takes several requests, so that none of them times out.
+const UNDONE_PER_REQUEST: usize = 40 * UNDONE_AT_ONCE;
 
 pub(in crate::api) async fn list(
     state: ApiState,
@@ -100,6 +104,7 @@ pub(in crate::api) async fn undo(
     Id(id): Id<LogIndex>,
     Write { body, caller, mut key, .. }: Write<BulkChangeDecision>,
 ) -> ApiResult<BulkChangeDone> {
+    let pauses_at = Instant::now() + Duration::from_millis(state.deps.config.api.limits.request_ms_max / 2);
     let change = read_for(&state, &caller, id).await?;
     let (by, reason) = author_and_reason(&caller, body.by, body.reason)?;
     let mut left: Vec<_> = state.read(|projector| projector.undo_of(id, &by, &reason).collect());
@@ -130,8 +135,15 @@ pub(in crate::api) async fn undo(
     }
     let harmful: Vec<_> = left.iter().flatten().filter(|event| is_harmful_undo(event)).cloned().collect();
     check_all_parts(&state, &caller, &harmful)?;
-    let (mut all, mut waiting) = (Vec::new(), None);
+    let (mut all, mut waiting, count) = (Vec::new(), None, left.len());
     loop {
+        // Parts that were rejected or await approval would come first in the next request too.
+        let is_applied = waiting.is_none() && all.iter().all(|it| !matches!(it, Outcome::Declined(_)));
+        let has_used_its_share = count - left.len() >= UNDONE_PER_REQUEST || Instant::now() > pauses_at;
+        if is_applied && has_used_its_share && left.len() < count {
+            let progress = format!("{} items are left to undo", left.len());
+            return Err(Refused::conflict(UNDO_UNFINISHED, progress, "repeat the request"));
+        }
         let part = left.split_off(left.len().saturating_sub(UNDONE_AT_ONCE));
         let is_last = left.is_empty();
         // The change is not marked as undone while part of its undo awaits approval.

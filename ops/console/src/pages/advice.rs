@@ -106,7 +106,7 @@ pub(super) fn health_advice(issue: &HealthIssueView) -> Html {
 pub(crate) fn refusal_advice(reason: &str) -> Option<&'static str> {
     Some(match reason {
         "license_ended" => "record a payment first",
-        "license_suspended" => "resume the license first",
+        "license_suspended" => "lift the hold first",
         "license_cancelled" => "withdraw the cancellation first",
         "ends_earlier" => "choose an earlier day, or withdraw the cancellation first",
         "changed_since" => "undo the later changes first",

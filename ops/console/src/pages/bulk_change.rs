@@ -169,6 +169,7 @@ fn link(change: &BulkChangeView, text: &str) -> Html {
 
 fn standing(change: &BulkChangeView) -> Html {
     match change.standing {
+        _ if change.is_partly_undone => html! { span.state { "partly undone" } },
         BulkChangeStatus::Waiting => html! { span.state.suspect { "awaiting approval" } },
         BulkChangeStatus::Done if change.can_be_undone => html! { span.state.restricted { "in effect" } },
         standing => html! { span.state { (name_of(&standing)) } },

@@ -78,7 +78,7 @@ fn mark_stolen(forms: &Forms, summary: &DeviceSummary) -> Act {
         effect: html! { "The device loses service and accepts no activation codes. Only an operator can undo this, so check the proof of purchase first." },
         fields: html! {
             (hidden("device", summary.device))
-            @if summary.license.is_some() && forms.may(endpoints::TRANSFER_LICENSE.right()) {
+            @if summary.license.is_some() && forms.may(endpoints::ASSIGN_DEVICE.right()) {
                 label { "Move the license to" input name="to" value=(fields.value("to", "")) placeholder="label or ID (optional)" autocomplete="off"; }
             }
             (fields.reason())

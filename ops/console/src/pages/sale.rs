@@ -36,11 +36,11 @@ pub(crate) const ADD_DAYS: &str = "add_days";
 /// The action in the API with the hold that it lifts, its display name, and the permission that it needs.
 const ACTIONS: [(&str, &str, Right); 10] = [
     (ADD_DAYS, "Add days", endpoints::RECORD_PAYMENTS.right()),
-    ("renew", "Record a payment until a date", endpoints::RENEW_LICENSE.right()),
-    ("cancel", "Cancel on a date", endpoints::CANCEL_LICENSE.right()),
-    ("pause", "Pause until a date", endpoints::PAUSE_LICENSE.right()),
-    ("change_plan", "Change to another plan", endpoints::CHANGE_PLAN.right()),
-    ("suspend", "Suspend as unpaid", endpoints::SUSPEND_LICENSE.right()),
+    ("renew", "Record a payment until a date", endpoints::CHANGE_LICENSES.right()),
+    ("cancel", "Cancel on a date", endpoints::CHANGE_LICENSES.right()),
+    ("pause", "Pause until a date", endpoints::CHANGE_LICENSES.right()),
+    ("change_plan", "Change to another plan", endpoints::CHANGE_LICENSES.right()),
+    ("suspend", "Suspend as unpaid", endpoints::CHANGE_LICENSES.right()),
     ("resume", "Lift the suspension (unpaid)", endpoints::LIFT_HOLD.right()),
     ("resume:suspension", "Lift a manual suspension", endpoints::LIFT_HOLD.right()),
     ("resume:pause", "End the pauses", endpoints::LIFT_HOLD.right()),

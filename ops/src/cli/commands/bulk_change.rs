@@ -10,7 +10,7 @@ use nodes_client::confirmation::warnings;
 use nodes_client::exit::{REFUSED, answered};
 use nodes_client::stderr::say;
 use ops_present::listing::Listing;
-use ops_present::output::{Column, joined, name_of};
+use ops_present::output::{Column, counted, joined, name_of};
 use projector::view::{BulkChangeStatus, BulkChangeStep, BulkChangeView};
 
 #[derive(Subcommand)]
@@ -53,7 +53,10 @@ pub(crate) async fn run(global: &Global, command: BulkChangeCommand) -> Result<(
         }
         BulkChangeCommand::Undo { change, signature: Signature { reason, by }, .. } => {
             let decision = BulkChangeDecision { by: Some(by), reason };
-            report(global, api.post(endpoints::UNDO_LARGE_CHANGE.at(change), &decision).await?)
+            report(
+                global,
+                api.undo_bulk_change(change, &decision, |left| say(&format!("muster: {left}"))).await?,
+            )
         }
     }
 }
@@ -82,7 +85,9 @@ fn report(global: &Global, done: BulkChangeDone) -> Result<()> {
         let left_alone = done.left_alone.iter().map(|what| format!("\nleft unchanged: {what}"));
         in_lines(&done.large_change) + &left_alone.collect::<String>()
     })?;
-    done.warning.map_or(Ok(()), |rejected| Err(answered(REFUSED, rejected)))
+    let skipped = (!done.left_alone.is_empty())
+        .then(|| format!("the undo left {} unchanged", counted(done.left_alone.len(), "item")));
+    done.warning.or(skipped).map_or(Ok(()), |rejected| Err(answered(REFUSED, rejected)))
 }
 
 fn in_lines(change: &BulkChangeView) -> String {
@@ -91,8 +96,11 @@ fn in_lines(change: &BulkChangeView) -> String {
     let step = |name: &str, BulkChangeStep { by, reason, at }: &BulkChangeStep| {
         format!("{name} at {at} by {by}: {reason}")
     };
-    let undone =
-        if change.standing == BulkChangeStatus::Undone { "; the change has since been undone" } else { "" };
+    let undone = match change.standing {
+        BulkChangeStatus::Undone => "; the change has since been undone",
+        _ if change.is_partly_undone => "; an undo has reverted a part of it",
+        _ => "",
+    };
     let mut lines = vec![format!("bulk change {id}, {standing}: {what}"), format!("{}{undone}", impact.says)];
     lines.extend(change.impact_now.iter().map(|now| format!("if it is approved now: {}", now.says)));
     lines.extend(change.changed_since.iter().map(|what| format!("since the request: {what}")));
@@ -117,7 +125,10 @@ fn in_lines(change: &BulkChangeView) -> String {
 const COLUMNS: &[Column<BulkChangeView>] = &[
     ("change", |change| change.id.to_string()),
     ("requested", |change| change.asked.at.to_string()),
-    ("status", |change| name_of(&change.standing)),
+    (
+        "status",
+        |change| if change.is_partly_undone { "partly undone".into() } else { name_of(&change.standing) },
+    ),
     ("action", |change| change.what.clone()),
     ("affected", |change| change.impact.total().to_string()),
     ("reason", |change| format!("{}: {}", change.asked.by, change.asked.reason)),

@@ -13,6 +13,7 @@ use ops_present::output::{Column, table};
 use ops_present::times::{Unit, in_words};
 use ops_present::views::ledger::grace_text;
 use ops_present::views::sales::entitlements_text;
+use projector::names::same;
 use projector::view::PlanView;
 
 #[derive(Subcommand)]
@@ -26,9 +27,9 @@ pub(crate) enum PlanCommand {
     Set {
         /// The name of the plan
         name: String,
-        /// An entitlement of the plan; can be repeated. Pass "" for none
-        #[arg(long, value_name = "NAME", value_delimiter = ',', required = true)]
-        entitlement: Vec<String>,
+        /// An entitlement of the plan; can be repeated. Pass "" for none [default: unchanged]
+        #[arg(long, value_name = "NAME", value_delimiter = ',')]
+        entitlement: Option<Vec<String>>,
         /// How long the terminals of new licenses may play offline [default: unchanged, or 72h]
         #[arg(long = "lease", value_name = "DURATION", value_parser = span(Unit::Hours))]
         lease_hours: Option<u64>,
@@ -57,12 +58,20 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<()> {
         }),
         PlanCommand::Set {
             name,
-            entitlement: mut entitlements,
+            entitlement,
             lease_hours,
             grace,
             signature: Signature { reason, by },
             ..
         } => {
+            let mut entitlements = match entitlement {
+                Some(entitlements) => entitlements,
+                None => {
+                    let catalog: PlanCatalog = api.get(endpoints::LIST_PLANS).await?;
+                    let known = catalog.plans.into_iter().find(|plan| same(&plan.name, &name));
+                    known.ok_or_else(|| usage("a new plan requires --entitlement"))?.entitlements
+                }
+            };
             entitlements.retain(|name| !name.trim().is_empty());
             let lease_seconds =
                 lease_hours.map(u32::try_from).transpose().map_err(|_| usage("--lease is too large"))?;

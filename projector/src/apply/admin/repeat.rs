@@ -4,6 +4,7 @@
 //! is then deferred, and takes effect in the entry that creates its subject again, so the subject is never usable.
 
 use crate::apply::outcome::Outcome;
+use crate::apply::retention::erase;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::apply::writes::request::RequestStatus;
@@ -38,14 +39,20 @@ impl Step<'_> {
         Outcome::Accepted
     }
 
-    /// Stores a repeated change whose subject does not exist. Returns `None` for any other event.
+    /// Stores a repeated change whose subject does not exist. Returns `None` if the event applies now.
     pub(crate) fn defer(&mut self, event: &Event) -> Option<Outcome> {
         if !self.is_repeating {
             return None;
         }
         let subject = subject_of(event).filter(|subject| !self.state.has_subject(subject))?;
         let encoded = (event.kind(), event.encode().ok()?);
-        self.state.additions.repeats.deferred.entry(subject).or_default().push(encoded);
+        let deferred = self.state.additions.repeats.deferred.entry(subject).or_default();
+        deferred.push(encoded);
+        // The log and the deferred changes have text about the subject already.
+        if matches!(event, Event::CustomerErased(_)) {
+            deferred.iter_mut().for_each(|change| _ = erase_reason(change));
+            return None;
+        }
         Some(Outcome::Accepted)
     }
 
@@ -107,6 +114,13 @@ impl WorkingState {
             }
         }
     }
+}
+
+fn erase_reason((kind, bytes): &mut (u16, Vec<u8>)) -> Option<()> {
+    let mut event = Event::decode(*kind, bytes).ok()?;
+    erase(event.reason_mut()?);
+    *bytes = event.encode().ok()?;
+    Some(())
 }
 
 /// A restore repeats each change with an event that has a single subject.

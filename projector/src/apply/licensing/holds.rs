@@ -7,7 +7,7 @@ use crate::apply::working_state::WorkingState;
 use crate::state::ledger::{Entry, Fact, Hold, HoldId, Ledger, Origin};
 use crate::text::clip;
 use events::time::{DAY_MILLIS, Timestamp};
-use events::vocabulary::billing::{Actor, End, HoldAuthority, HoldName};
+use events::vocabulary::billing::{Actor, End, HoldAuthority, HoldName, LedgerChange};
 
 /// The reference of a further pause whose request had none is this prefix and a log index.
 const SEPARATE_PREFIX: &str = "separate-";
@@ -162,6 +162,13 @@ impl WorkingState {
             && self.has_active_hold(at, |hold| {
                 hold.name != HoldName::Pause && !(has_ended && hold.owner.is_none())
             })
+    }
+
+    /// A policy's suspension belongs to the device's case, and is not in the ledger.
+    pub(crate) fn lifts_policy_suspension(&self, at: u32, change: &LedgerChange) -> bool {
+        matches!(change, LedgerChange::LiftHold { name: Some(HoldName::Suspension), reference: None })
+            && self.is_suspended_by_policy(at)
+            && !legacy::isolates_holds(self)
     }
 
     pub(super) fn lifts(

@@ -12,7 +12,7 @@ use crate::vocabulary::LicenseOperation;
 use events::ids::LogIndex;
 use events::limits::NAMING_CHARS_MAX;
 use events::vocabulary::LedgerChanged;
-use events::vocabulary::billing::{Actor, LedgerChange};
+use events::vocabulary::billing::{Actor, HoldAuthority, HoldName, LedgerChange};
 
 pub(super) const MALFORMED: Outcome = Outcome::Declined(Decline::Malformed);
 
@@ -24,6 +24,11 @@ impl WorkingState {
         let mut change = event.change.clone();
         self.conceal_reference(at, &mut change);
         let actor = &event.actor;
+        let overrides_policy = self.lifts_policy_suspension(at, &change);
+        if overrides_policy && actor.authority == HoldAuthority::None {
+            return Err(Outcome::Declined(Decline::HoldNotOwned));
+        }
+        self.require_unrefunded(&ledger, actor, &change)?;
         let facts = match change {
             LedgerChange::PayPeriod { reference, starts, until } => {
                 let period = self.period(&ledger, &reference, starts, until, PeriodTerms::default())?;
@@ -57,7 +62,9 @@ impl WorkingState {
             }
             LedgerChange::Cancel { ends } => {
                 let ends = ends.unwrap_or_default().max(self.stamp);
+                // A void leaves a cancellation that lets later credit run.
                 let is_new = ledger.cancels_at_period_end()
+                    || ledger.credit_stops_at().is_none() && !legacy::infers_plans(self)
                     || ledger.cancelled_at().is_none_or(|known| known.max(self.stamp) != ends);
                 Vec::from_iter(is_new.then_some(Fact::Cancellation { ends: Some(ends) }))
             }
@@ -68,13 +75,14 @@ impl WorkingState {
             }
             LedgerChange::Undo { change } => return self.undone(at, ledger, actor, change),
         };
-        if facts.is_empty() {
+        if facts.is_empty() && !overrides_policy {
             return Err(Outcome::Duplicate);
         }
         facts.into_iter().for_each(|fact| self.add_entry(&mut ledger, Origin::Stated, fact));
         ledger.take_refund_from_renewals();
         // A full ledger must keep nobody from restoring service.
         let is_exempt = ledger.open_holds(self.stamp).count() < open_holds
+            || overrides_policy
             || event.change == LedgerChange::WithdrawCancellation;
         self.admit_ledger(at, ledger, is_exempt)
     }
@@ -164,11 +172,24 @@ impl Step<'_> {
             if operation == LicenseOperation::Paid && ledger.entries.len() == 1 && ledger.has_only_trials() {
                 step.signal_license(edit.at, LicenseChangeKind::Created);
             }
+            let overrides_policy = step.state.lifts_policy_suspension(edit.at, &event.change);
             // A shop lifts the hold of every paid invoice, whether or not there is one.
             let lifts_nothing = operation == LicenseOperation::HoldLifted
+                && !overrides_policy
                 && ledger.open_holds(step.now).count()
                     == step.state.ledger(edit.at).open_holds(step.now).count();
             step.postpone_downgrade(edit, &ledger);
+            if matches!(
+                event.change,
+                LedgerChange::PlaceHold { name: HoldName::Unpaid | HoldName::Fraud, .. }
+            ) && !legacy::isolates_holds(step.state)
+            {
+                step.signal_suspension(&edit.id);
+            }
+            if overrides_policy {
+                step.let_go_of(&edit.license);
+                step.leave_owner_alone(&edit.id);
+            }
             step.store_ledger(edit, ledger, (!lifts_nothing).then_some(operation));
             Ok(())
         })

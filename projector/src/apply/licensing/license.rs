@@ -1,9 +1,7 @@
-//! Applies operators' license changes: transfer, renewal, suspension, end of suspension, and reissue. Each is
-//! idempotent by its content, and is recorded with its author and reason.
+//! Gives a license to a device or takes it away, ends its suspension, and replaces its code.
 
 use super::legacy;
 use super::license_edit::LicenseEdit;
-use super::v1::request::Request;
 use crate::apply::clones::holder::Terminal;
 use crate::apply::outcome::{Decline, Outcome};
 use crate::apply::sessions::judgement::may_redeem;
@@ -13,16 +11,14 @@ use crate::rules::signal::{Signal, SignalKind};
 use crate::state::handle::DeviceHandle;
 
 use crate::state::device_history::HistoryEvent;
-use crate::state::license::{Code, CodeStatus, License, NO_DEVICE, UNASSIGNED};
+use crate::state::license::{Code, CodeStatus, License, NO_DEVICE};
 use crate::state::row::marks;
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::{CodeDigest, LicenseId};
 use events::time::Timestamp;
+use events::vocabulary::LicenseReissued;
 use events::vocabulary::shared::{Legitimacy, OperationKind};
-use events::vocabulary::{
-    LicenseReissued, LicenseRenewed, LicenseResumed, LicenseSuspended, LicenseTransferred,
-};
 
 /// `Ok` if the change was applied; otherwise the outcome, which is a rejection or a duplicate.
 type MoveResult = Result<(), Outcome>;
@@ -45,32 +41,6 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    /// The former device keeps its identity and history, but has no license any more.
-    pub(crate) fn license_transferred(&mut self, event: &LicenseTransferred) -> Outcome {
-        self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
-            if (edit.license.slot == NO_DEVICE || event.from == UNASSIGNED)
-                && !legacy::requires_device(step.state)
-            {
-                return step.transfer_unassigned(edit, event);
-            }
-            step.transfer(edit, event)?;
-            step.record_plain(edit, LicenseMove::Transferred { from: event.from, to: event.to })
-        })
-    }
-
-    pub(crate) fn license_renewed(&mut self, event: &LicenseRenewed) -> Outcome {
-        self.request((&event.license, &event.by, &event.reason), Request::Renew(event.expires))
-    }
-
-    /// A paused license stays suspended, but its paid time starts running again.
-    pub(crate) fn license_suspended(&mut self, event: &LicenseSuspended) -> Outcome {
-        self.request((&event.license, &event.by, &event.reason), Request::Suspend)
-    }
-
-    pub(crate) fn license_resumed(&mut self, event: &LicenseResumed) -> Outcome {
-        self.request((&event.license, &event.by, &event.reason), Request::Resume)
-    }
-
     pub(crate) fn license_reissued(&mut self, event: &LicenseReissued) -> Outcome {
         self.edit_license((&event.license, &event.by, &event.reason), |step, edit| {
             if edit.license.has_ended() && step.state.code(&event.code).is_none() {
@@ -82,59 +52,6 @@ impl Step<'_> {
             step.reissue(edit, event.code)?;
             step.record_plain(edit, LicenseMove::Reissued { code: event.code })
         })
-    }
-
-    fn transfer(
-        &mut self,
-        &LicenseEdit { at, license, .. }: &LicenseEdit<'_>,
-        event: &LicenseTransferred,
-    ) -> MoveResult {
-        let from = self.handle_of_device(&event.from)?;
-        let to = self.handle_of_device(&event.to)?;
-        if license.slot == to.slot() && self.state.index.owned_before(&event.license, &event.from) {
-            return Err(Outcome::Duplicate);
-        }
-        if license.slot != from.slot() || from == to {
-            return Err(Outcome::Declined(Decline::LicenseElsewhere));
-        }
-        if license.has_ended() {
-            return Err(Outcome::Declined(Decline::LicenseEnded));
-        }
-        self.state.may_take(to)?;
-        self.withdraw_recall(to);
-        self.release_ended_license(to);
-        if self.let_license_go(from) {
-            // Automation suspended the license because of the former device, so lift that suspension.
-            self.set_license_state(at, LicenseState::Active);
-        }
-        self.take_license(from, HistoryEvent::LicenseGone { license: event.license, to: event.to });
-        self.skip_leases_of(to, at);
-        self.give_license(
-            Terminal::primary(to),
-            at,
-            HistoryEvent::LicenseCame { license: event.license, from: event.from },
-        );
-        self.set_license_timers(at);
-        self.signal(self.attributed(Signal::of_device(SignalKind::LicenseMoved, event.to)));
-        Ok(())
-    }
-
-    /// The caller may name the device from which the license was detached.
-    fn transfer_unassigned(&mut self, edit: &LicenseEdit<'_>, event: &LicenseTransferred) -> MoveResult {
-        let to = self.handle_of_device(&event.to)?;
-        if edit.license.slot == to.slot() {
-            return Err(Outcome::Duplicate);
-        }
-        let is_last_device = self.state.devices_of_license(edit.at).last() == Some(event.from);
-        if edit.license.slot != NO_DEVICE || event.from != UNASSIGNED && !is_last_device {
-            return Err(Outcome::Declined(Decline::LicenseElsewhere));
-        }
-        if edit.license.has_ended() {
-            return Err(Outcome::Declined(Decline::LicenseEnded));
-        }
-        self.state.may_attach(to)?;
-        self.attach_first(edit.at, Terminal::primary(to));
-        Ok(())
     }
 
     /// An agent ignores the announcement of a lease that has the same counter as its current token, even if that token
@@ -279,10 +196,5 @@ impl Step<'_> {
     pub(super) fn record_plain(&mut self, edit: &LicenseEdit<'_>, what: LicenseMove) -> MoveResult {
         self.record_move(edit, what, None, ChangeDetail::None);
         Ok(())
-    }
-
-    fn handle_of_device(&self, device: &events::ids::DeviceId) -> Result<DeviceHandle, Outcome> {
-        let handle = self.state.handle_of(device);
-        handle.ok_or(Outcome::Declined(Decline::UnknownDevice))
     }
 }

@@ -8,7 +8,7 @@ use crate::apply::working_state::WorkingState;
 use crate::state::ledger::{Entry, Fact, Ledger, Origin, PeriodTerms, RENEWAL_PREFIX};
 use crate::state::license::{License, code_of};
 use events::time::{DAY_MILLIS, Timestamp};
-use events::vocabulary::billing::{Actor, End, HoldAuthority, ServicePeriod};
+use events::vocabulary::billing::{Actor, End, HoldAuthority, LedgerChange, ServicePeriod};
 use projector_ledger::{NEVER, Source};
 
 impl WorkingState {
@@ -59,6 +59,27 @@ impl WorkingState {
                 Err(Outcome::Declined(Decline::LicenseCancelled))
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Staff who enter a refunded payment again expect its time back.
+    pub(super) fn require_unrefunded(
+        &self,
+        ledger: &Ledger,
+        actor: &Actor,
+        change: &LedgerChange,
+    ) -> Result<(), Outcome> {
+        let reference = match change {
+            LedgerChange::PayPeriod { reference, .. } | LedgerChange::AddCredit { reference, .. } => {
+                reference
+            }
+            LedgerChange::RecordPeriod(period) => &period.reference,
+            _ => return Ok(()),
+        };
+        let is_recorded = actor.authority == HoldAuthority::None || legacy::accepts_useless_payments(self);
+        match ledger.is_refunded(reference) && !is_recorded {
+            true => Err(Outcome::Declined(Decline::AddsNothing)),
+            false => Ok(()),
         }
     }
 

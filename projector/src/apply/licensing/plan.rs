@@ -1,7 +1,6 @@
 //! Plan changes, either immediate or scheduled. The license's end time is unchanged.
 
 use super::catalog::{fitting, with_add_ons};
-use super::codes::is_valid_plan;
 use super::legacy;
 use super::license_edit::LicenseEdit;
 use crate::apply::outcome::{Decline, Outcome};
@@ -13,9 +12,9 @@ use crate::state::license::License;
 use crate::state::subscription::{ChangeDetail, PlanContext, PlanRequest};
 use crate::vocabulary::LicenseMove;
 use events::time::Timestamp;
+use events::vocabulary::PlanSelected;
 use events::vocabulary::billing::PlanSelection;
 use events::vocabulary::license::Plan;
-use events::vocabulary::{PlanChanged, PlanSelected};
 use std::collections::BTreeMap;
 
 pub(crate) struct SelectedPlan {
@@ -157,40 +156,6 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    pub(crate) fn plan_changed(&mut self, event: PlanChanged) -> Outcome {
-        let PlanChanged { license, name, entitlements, starts, by, reason } = event;
-        self.edit_license((&license, &by, &reason), |step, edit| {
-            let current = step.state.plan_of(&edit.license).ok_or(Outcome::Declined(Decline::UnknownCode))?;
-            let named = Plan { name, entitlements, ..*current };
-            if !is_valid_plan(&named) {
-                return Err(Outcome::Declined(Decline::Malformed));
-            }
-            let entitlements = step.state.changed_entitlements(&edit.license, &named.entitlements);
-            let plan = if entitlements == named.entitlements {
-                named
-            } else {
-                fitting(Plan { entitlements, ..named })?
-            };
-            if edit.license.has_ended() {
-                return Err(Outcome::Declined(Decline::LicenseEnded));
-            }
-            let is_repeated = match step.state.plan_in(edit.license.subscription.next_plan) {
-                Some(scheduled) => scheduled == (&plan, starts),
-                None => plan == *current,
-            };
-            if is_repeated {
-                return Err(Outcome::Duplicate);
-            }
-            // Changing to the present plan only drops the scheduled change.
-            let starts = if plan == *current { step.now } else { starts.max(step.now) };
-            let mut add_ons = step.state.add_ons_of(&edit.license);
-            add_ons.retain(|add_on| plan.entitlements.contains(add_on));
-            step.set_plan(edit, plan, &add_ons, starts);
-            step.recalculate(edit.at);
-            Ok(())
-        })
-    }
-
     pub(crate) fn plan_selected(&mut self, event: &PlanSelected) -> Outcome {
         self.edit_any_license((&event.license, &event.by, &event.reason), |step, edit| {
             step.apply_selection(edit, &event.selection)?;

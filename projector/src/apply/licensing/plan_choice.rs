@@ -93,11 +93,27 @@ impl WorkingState {
         Some(Timestamp::from_millis(moved).max(earliest).max(self.stamp.plus_millis(1)))
             .filter(|moved| *moved != starts)
     }
+
+    /// Whether a paid period that names a plan starts between the requested and the postponed date of the scheduled change. Without
+    /// the pause, it would have replaced that change.
+    pub(crate) fn overtakes_downgrade(&self, at: u32, after: &Ledger) -> bool {
+        let delay = || {
+            let scheduled = self.licenses.get(at)?.subscription.next_plan;
+            let starts = self.postponed_downgrade(at, after).unwrap_or(self.plan_in(scheduled)?.1);
+            Some(self.plan_request(scheduled?)?.starts..starts)
+        };
+        let mut named =
+            after.periods().filter(|it| !it.is_refunded && !it.terms.is_goodwill && it.terms.plan.is_some());
+        delay().is_some_and(|delay| named.any(|period| delay.contains(&period.starts)))
+    }
 }
 
 impl Step<'_> {
     /// Call it before the ledger is stored.
     pub(super) fn postpone_downgrade(&mut self, edit: &LicenseEdit<'_>, ledger: &Ledger) {
+        if self.state.overtakes_downgrade(edit.at, ledger) {
+            return self.change_subscription(edit.at, |subscription| subscription.next_plan = None);
+        }
         let Some(starts) = self.state.postponed_downgrade(edit.at, ledger) else { return };
         let scheduled = edit.license.subscription.next_plan;
         let Some((plan, _)) = self.state.plan_in(scheduled) else { return };

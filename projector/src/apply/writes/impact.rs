@@ -2,7 +2,7 @@
 
 use super::legacy;
 use crate::apply::decide::breaker::StepBudget;
-use crate::apply::licensing::v1::undo::Reversal;
+use crate::apply::licensing::prepaid::undo::Reversal;
 use crate::apply::working_state::WorkingState;
 use crate::rules::policy::takes;
 use crate::state::bulk_change::{Harm, Hits, NAMED_MAX};

@@ -45,7 +45,7 @@ words! {
         CodeReused => "code_reused",
         /// An operator moves a license to this device.
         LicenseMoved => "license_moved",
-        /// An operator suspends this device's license.
+        /// This device's license gets the hold `unpaid` or `fraud`.
         LicenseSuspended => "license_suspended",
         /// A terminal resumes its session, for example after the agent restarts.
         Resumed => "resumed",
@@ -208,7 +208,7 @@ words! {
         Goodwill => "goodwill",
         /// A top-up code is redeemed.
         ToppedUp => "topped_up",
-        /// `license renew` sets its end date.
+        /// An earlier release sets its end date.
         Renewed => "renewed",
         /// A payment or a card is refunded. `minutes` is the time since it was paid or redeemed.
         Refunded => "refunded",

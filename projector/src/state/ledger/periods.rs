@@ -75,9 +75,10 @@ impl Ledger {
     /// Whether it could play without a further payment: now, in a later period, or after its cancellation is withdrawn or
     /// its grace period is extended.
     pub(crate) fn could_play(mut self, now: Timestamp) -> bool {
+        let has_waiting_credit = self.credit_stops_at().is_some() && self.status(now).credit_millis > 0;
         self.entries.retain(|entry| !entry.fact.sets_cancellation());
         let status = self.status_with_grace(now, GRACE_SECONDS_MAX);
-        status.is_running || status.paid_again_at.is_some()
+        has_waiting_credit || status.is_running || status.paid_again_at.is_some()
     }
 
     pub(crate) fn has_only_trials(&self) -> bool {

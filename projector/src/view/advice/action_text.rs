@@ -32,7 +32,7 @@ fn action_text(advice: &Advice) -> String {
     let reinstate = |device| format!("`muster device reinstate {device} --reason …`");
     let ask_for_code = |device| format!("`muster device challenge {device} --prove code --reason …`");
     let confirm_owner = |device: String| format!("`muster device confirm-owner {device} --reason …`");
-    let resume = |license| format!("`muster license resume {license} --reason …`");
+    let lift = |license, hold| format!("`muster license lift {license} {hold} --reason …`");
     let pay = |license| format!("`muster license pay {license} --reference … --until … --reason …`");
     let assign =
         |license: String, to: String| format!("`muster license assign {license} --to {to} --reason …`");
@@ -164,11 +164,11 @@ fn action_text(advice: &Advice) -> String {
         Advice::LiftHold { license, hold } => {
             format!("`muster license lift {license} {} --reason …` resumes it", hold.as_str())
         }
-        Advice::ResumeLicense { license } => format!("{} lifts the suspension", resume(license)),
+        Advice::ResumeLicense { license } => format!("{} lifts the suspension", lift(license, "suspension")),
         Advice::EndPause { license } => {
-            format!("it then resumes automatically. {} ends the pause now", resume(license))
+            format!("it then resumes automatically. {} ends the pause now", lift(license, "pause"))
         }
-        Advice::ResumeUntilEnd { license } => format!("{} lets it play until then", resume(license)),
+        Advice::ResumeUntilEnd { license } => format!("{} lets it play until then", lift(license, "pause")),
         Advice::RenewLicense { license, restored_at: None } => format!("renew it: {}", pay(license)),
         Advice::RenewLicense { license, restored_at: Some(at) } => {
             format!(

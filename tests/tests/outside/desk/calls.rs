@@ -166,8 +166,8 @@ impl Calls {
 
     async fn i_paid(&self, desk: &mut impl Desk) {
         self.post(
-            &format!("/v1/licenses/{}/suspend", self.license_id(5).await),
-            json!({ "reason": "unpaid" }),
+            &format!("/v1/devices/{}/operations", self.license(5).await.device),
+            json!({ "kind": "suspend-license", "reason": "unpaid" }),
         )
         .await;
         finds(desk, &label(5), "The license is suspended").await;

@@ -395,14 +395,16 @@ impl Subscriptions {
     async fn how_many_of_my_cards_were_used(&self, desk: &mut impl Desk, terminal: &Terminal) {
         let cards =
             self.sell(json!({ "name": "cards" }), json!({ "count": 3, "reseller": "=Süd, Kiosk" })).await;
-        let change = async |verb: &str| {
+        let change = async |version: u8, verb: &str| {
             let license = self.calls.license_id(terminal.at).await;
-            self.calls.post(&format!("/v1/licenses/{license}/{verb}"), json!({ "reason": "a call" })).await;
+            self.calls
+                .post(&format!("/v{version}/licenses/{license}/{verb}"), json!({ "reason": "a call" }))
+                .await;
         };
-        change("cancel").await;
+        change(2, "cancellation").await;
         terminal.home.activate(&cards[0]).await.unwrap();
-        change("reissue").await;
-        change("reissue").await;
+        change(1, "reissue").await;
+        change(1, "reissue").await;
 
         desk.log_in("sam");
         desk.open("Customers");

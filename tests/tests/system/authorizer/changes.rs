@@ -16,12 +16,12 @@ async fn each_change_and_its_undo_reach_a_running_session_with_the_reason_of_the
     for (change, reason, undo) in [
         (format!("device restrict {device}"), "restricted", format!("device reinstate {device}")),
         (format!("source ban home.gate.{device}"), "banned", format!("source unban home.gate.{device}")),
-        (format!("license suspend {license}"), "suspended", format!("license resume {license}")),
+        (format!("license hold {license} unpaid"), "suspended", format!("license lift {license} unpaid")),
         (format!("device revoke {device} --yes"), "revoked", format!("device reinstate {device}")),
         (
-            format!("license cancel {license} --now"),
+            format!("license cancellation {license} --now"),
             "cancelled",
-            format!("license renew {license} --days 30"),
+            format!("license cancellation {license} --withdraw"),
         ),
     ] {
         site.run(&format!("{change} --reason test"));
@@ -34,11 +34,11 @@ async fn each_change_and_its_undo_reach_a_running_session_with_the_reason_of_the
     let other = site.device(1);
     let of_other: Value = serde_json::from_str(&site.run(&format!("device explain {other} --json"))).unwrap();
     site.run(&format!(
-        "license cancel {} --now --reason test",
+        "license cancellation {} --now --reason test",
         of_other["summary"]["license"].as_str().unwrap()
     ));
     site.expect(&neighbor, "403 cancelled").await;
-    site.run(&format!("license transfer {license} --to {other} --reason test"));
+    site.run(&format!("license assign {license} --to {other} --reason test"));
     site.expect(&player, "403 no_license").await;
     site.expect(&neighbor, "200").await;
 }

@@ -79,20 +79,20 @@ async fn a_panels_export_needs_the_meaning_of_its_values() {
         assert_eq!(json!([term["status"], term["ends"], term["endless"]]), expected);
     }
 
-    // A later export lifts only the import's own suspension, and takes no service away.
+    // A later export lifts only the import's own hold.
     let held = business.licenses_of("b").await[0]["license"].take();
-    let hold = json!({ "changes": [{ "license": held, "action": "suspend" }], "use_ledger": true, "reason": "abuse" });
+    let hold = json!({ "changes": [{ "license": held, "action": "suspend" }], "reason": "abuse" });
     let _: Value = business.staged.stage.cluster.api.post("/v1/license-changes", &hold).await.unwrap();
     let later = export.replace("0,NULL", "1,NULL").replace("1,BOX-1", "0,BOX-1");
-    for (export, status_of_c, is_changed) in
-        [(export, "on_hold", false), (&later, "active", true), (export, "active", false)]
+    for (export, [status_of_a, status_of_c], is_changed) in
+        [(export, ["active", "on_hold"], false), (&later, ["on_hold", "active"], true)]
     {
         for flag in ["--dry-run", ""] {
             let done = business.import(export, &format!("{statuses} --no-end NULL --json {flag}"));
             let lines: Value = serde_json::from_str(&done.stdout).unwrap();
             assert_eq!((done.code, &lines[2]["duplicate"]), (0, &json!(!is_changed)), "{lines}");
         }
-        for (customer, status) in [("a", "active"), ("b", "on_hold"), ("c", status_of_c)] {
+        for (customer, status) in [("a", status_of_a), ("b", "on_hold"), ("c", status_of_c)] {
             assert_eq!(business.licenses_of(customer).await[0]["term"]["status"], status, "{customer}");
         }
     }

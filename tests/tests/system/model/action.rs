@@ -78,8 +78,7 @@ pub enum Action {
     Renew(Days),
     /// To a date this long after today.
     RenewUntil(Days),
-    /// Version 1 asks to end the order's license. Version 2 (`use_ledger`) returns only what the order has bought.
-    VoidOrder(Version),
+    VoidOrder,
     /// Issues a code for each plan, and names only the plan if the cluster knows it.
     IssueByPlanName,
     Pause(Version, Days),
@@ -215,7 +214,6 @@ impl Action {
             SubscribeLater(_) => SubscribeLater(days),
             BuyByPlanName(_) => BuyByPlanName(days),
             RenewUntil(_) => RenewUntil(days),
-            VoidOrder(_) => VoidOrder(version),
             TimeOut(_) => TimeOut(pick(chance, &[Fate::Lost, Fate::Committed, Fate::CommittedAfterRetry])),
             Interrupt(_) => Interrupt(chance.index(INTERRUPTIONS.len())),
             Buy(_) => Buy(pick(chance, &[0, 30, 365])),
@@ -307,7 +305,7 @@ pub fn draw(seed: u64, length: usize) -> Vec<Step> {
         (StartCopy, Settle),
         (TypeCodeOnCopy, StartCopy),
         (LiftLatest, AddPause),
-        (VoidOrder(Version::V1), Card(Version::V1)),
+        (VoidOrder, Card(Version::V1)),
         (Hold(""), Lift("")),
         (Detach, Attach { by_code: false }),
         (Retire, Attach { by_code: false }),

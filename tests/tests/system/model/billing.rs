@@ -56,9 +56,12 @@ impl<C: Cluster> Model<C> {
     /// Posts to a route of the customer's license. Returns what an undo needs, if anything changed.
     pub fn change(&mut self, version: Version, route: &str, body: Value) -> Outcome<Option<(Version, u64)>> {
         let license = self.license()?;
-        let path = format!("/v{}/licenses/{}/{route}", if version == V1 { 1 } else { 2 }, license.id);
+        let is_kept = matches!(route, "reissue" | "convert-to-code");
+        if version == V1 && !is_kept && !self.books.has_timeline() {
+            return Ok(self.log_request(route, &body)?.map(|index| (version, index)));
+        }
+        let path = format!("/v{}/licenses/{}/{route}", if is_kept { 1 } else { 2 }, license.id);
         let is_for_staff = match route {
-            "transfer" => true,
             "device" => license.is_attached,
             "detach" => license.has_hold("fraud", self.cluster.now()),
             _ => false,
@@ -137,7 +140,7 @@ impl<C: Cluster> Model<C> {
                 license.renew(kind, now, expires, self.books.level >= 15);
                 self.change(V1, "renew", json!({ "expires": expires }))
             }
-            VoidOrder(version) => {
+            VoidOrder => {
                 let order = license.order.clone().ok_or(Stop::Skipped(NO_ORDER))?;
                 // The books would use up merged credit earlier than the ledger does.
                 let merged = license.payments.iter().filter(|it| now >= it.recorded + 400 * DAY);
@@ -150,13 +153,11 @@ impl<C: Cluster> Model<C> {
                     NO_PAYMENT,
                 )?;
                 license.import = None;
-                license.void(now, version == V2);
-                let body = json!({ "reference": order, "use_ledger": version == V2 });
+                license.void(now);
+                let body = json!({ "reference": order });
                 self.write(LICENSE, "/v1/sales/void", body).map(|_| None)
             }
-            Pause(V1, days)
-                if !license.holds.iter().any(|hold| hold.owner.is_some() && hold.time.contains(&now)) =>
-            {
+            Pause(V1, days) => {
                 license.lift(now, |hold| hold.is_v1_pause());
                 license.hold("pause", None, now..now + days * DAY);
                 self.change(V1, "pause", json!({ "until": in_days(days) })).map(|_| None)
@@ -176,9 +177,6 @@ impl<C: Cluster> Model<C> {
                         && (overlaps || replaces_any)
                 };
                 license.pause(now, LicenseHold::new("pause", Some(caller), time.clone()), is_replaced);
-                if let Pause(V1, _) = action {
-                    return self.change(V1, "pause", json!({ "until": time.end })).map(|_| None);
-                }
                 self.change(V2, "holds", json!({ "name": "pause", "starts": time.start, "until": time.end }))
                     .map(|_| None)
             }
@@ -211,7 +209,10 @@ impl<C: Cluster> Model<C> {
                 // It can only shorten a license, so it leaves one alone that has ended for good.
                 let shortens = license.cancels_at != Some(ends)
                     && (license.service_ends(now) > now || license.resumes_at(now).is_some());
-                if version == V2 || shortens {
+                // Without the timeline, canceling a canceled license changes nothing.
+                let is_repeated =
+                    !license.has_timeline && license.cancels_at.is_some_and(|it| it.max(now) == ends);
+                if version == V2 && !is_repeated || version == V1 && shortens {
                     let shortens_pause = version == V1 && license.service_ends(now) > now;
                     license.cancel(now, Some(ends));
                     license.is_canceled_in_ledger = version == V2;
@@ -234,7 +235,7 @@ impl<C: Cluster> Model<C> {
                 let (name, entitlements) = self.books.plan(has_sports);
                 let mut body = match version {
                     V1 => {
-                        json!({ "name": name, "entitlements": self.number.is_multiple_of(2).then_some(entitlements) })
+                        json!({ "name": name, "entitlements": entitlements })
                     }
                     V2 => json!({ "plan": name }),
                 };
@@ -427,7 +428,7 @@ impl<C: Cluster> Model<C> {
             self.arrange(ADMINISTER, &format!("{change}/undo"), json!({}))?;
         }
         for (at, mut license) in licenses {
-            license.hold("suspension", None, now..if is_undone { now } else { NEVER });
+            license.hold("unpaid", Some(caller), now..if is_undone { now } else { NEVER });
             self.store(at, license);
         }
         Ok(())

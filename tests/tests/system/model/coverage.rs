@@ -65,7 +65,7 @@ const TOURS: &[&[Action]] = &[
         StartAtLevel(12), Browse, Buy(30), Browse, Card(V1), Undo, RaiseLevel, Pause(V1, 2), Browse, Resume,
         ChangePlan(V1, 0), ChangePlan(V2, 0), Suspend, Browse, Resume, Cancel(V1, 0), Browse, Renew(2), Rename,
         ReplaceTerminal(V1), Reissue, Detach, Attach { by_code: true }, SellTerminal, ExpireHistory, Browse,
-        TypeVoidCode, Buy(30), Rename, Erase, Retire, RaiseLevel, SetGrace(7), RaiseLevel, Buy(30), VoidOrder(V1),
+        TypeVoidCode, Buy(30), Rename, Erase, Retire, RaiseLevel, SetGrace(7), RaiseLevel, Buy(30), VoidOrder,
     ],
     &[
         BackUp, Buy(30), Restore, Watch, Command("challenge"), Watch, Restrict(0), Browse, Revoke, Browse, Reinstate,

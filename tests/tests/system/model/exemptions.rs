@@ -28,7 +28,7 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
         RenewUntil(days) if now + days * DAY < license.paid_until(now) && license.cancels_at.is_some() => 15,
         Renew(_) if license.paid_until(now) == NEVER => 15,
         // What follows a void depends on it, so no case is safe.
-        VoidOrder(_) => 15,
+        VoidOrder => 15,
         Cancel(V1, _) | TypeCard if is_paid_later => 15,
         GiveAddOn(days) if now + days * DAY < license.add_on_until => 15,
         GiveAddOn(_) | ToggleAddOn | PayOtherPlan { .. } if license.special_order.is_some() => 15,
@@ -67,7 +67,7 @@ pub fn first_level(action: Action, license: &License, books: &Books, now: u64) -
         Subscribe(_) | SubscribeLater(_) | Pay { .. } | Credit(_) | Refund(_) | Card(V2) | Pause(V2, _) | PauseLater
             | Hold(_) | Lift(_)
             | Cancel(V2, _) | WithdrawCancellation | ChangePlan(V2, _) | ToggleAddOn | EditPlan | Rename | Erase
-            | Import(_) | ImportAgain | PayMany(_) | Detach | Attach { .. } | ReplaceTerminal(V2) | Retire | Bind
+            | Import(_) | ImportAgain | PayMany(_) | SuspendMany(..) | Detach | Attach { .. } | ReplaceTerminal(V2) | Retire | Bind
             | Chore(_) | RotateKeys | ExpireHistory => 13,
         _ => 12,
     }

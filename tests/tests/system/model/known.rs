@@ -23,6 +23,31 @@ fn a_late_period_around_an_upgrade_makes_that_upgrade_temporary() {
 }
 
 #[test]
+fn a_pause_that_moves_credit_into_a_bridged_gap_keeps_every_paid_day() {
+    assert_laws_kept([[Buy(30), PauseLater, Pay { gap: 1, days: 30 }, Wait(12), PauseLater]]);
+}
+
+#[test]
+fn a_cancellation_after_a_void_stops_the_credit() {
+    assert_laws_kept([[SubscribeLater(30), VoidOrder, Cancel(V2, 0), Credit(365), Wait(12)]]);
+}
+
+#[test]
+fn a_void_removes_the_credit_that_a_cancellation_has_stopped() {
+    let void = [Cancel(V2, 0), Credit(2), Wait(410), VoidOrder];
+    assert_laws_kept(
+        [&[Import(1)][..], &[Import(1), CancelAtPeriodEnd]].map(|start| [start, &void].concat()),
+    );
+}
+
+#[test]
+fn staff_can_repeat_the_void_of_a_license_that_has_had_a_card_since() {
+    let mut sequence = steps(&[Subscribe(30), VoidOrder, CancelAtPeriodEnd, Card(V2)]);
+    sequence.push(Step(0, Role::Operator, VoidOrder));
+    Search::new().run(&sequence).unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
 fn defects_that_the_model_has_found_stay_fixed() {
     let sequences: &[&[Action]] = &[
         &[Subscribe(30), CLONE, Command("challenge"), Watch, Watch, Watch, Wait(1)],
@@ -30,7 +55,7 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Subscribe(30), LoseWrites, Detach, Browse],
         &[Subscribe(2), CLONE, StopCopies, Detach, Attach { by_code: true }, CLONE],
         &[Subscribe(30), CLONE, StopCopies, CLONE],
-        &[Buy(0), CLONE, LoseWrites, VoidOrder(V1)],
+        &[Buy(0), CLONE, LoseWrites, VoidOrder],
         &[Buy(0), CLONE, LoseWrites, StopCopies, CLONE],
         &[Subscribe(30), CLONE, Restrict(0)],
         &[Import(1), BackUp, ReplaceTerminal(V1), Detach, Restore, Settle],
@@ -53,7 +78,7 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Subscribe(2), Wait(4), Pay { gap: 1, days: 30 }, Renew(10), Wait(2), Undo],
         &[StartAtLevel(12), Buy(30), Pause(V1, 10), RaiseLevel, Wait(4), PayMany(1)],
         &[Buy(30), Pause(V1, 10), Renew(30), Resume],
-        &[Buy(30), Hold("unpaid"), Cancel(V1, 3), VoidOrder(V1), PayMany(1)],
+        &[Buy(30), Hold("unpaid"), Cancel(V1, 3), VoidOrder, PayMany(1)],
         &[Subscribe(30), SetGrace(30), Pause(V2, 10), PayMany(1), Wait(410), Wait(12), Wait(12)],
         &[Buy(30), Pause(V1, 10), Cancel(V2, 0), Renew(30)],
         &[StartAtLevel(13), Buy(30), Pause(V1, 10), Cancel(V2, 0), Card(V1)],
@@ -64,8 +89,8 @@ fn defects_that_the_model_has_found_stay_fixed() {
         &[Buy(365), Suspend, Watch, Suspend, Resume],
         &[StartAtLevel(12), Buy(30), SuspendMany(6, Review::Keep), Wait(35), RaiseLevel, Credit(30)],
         &[StartAtLevel(12), Buy(30), Suspend, Renew(10), RaiseLevel, RaiseLevel, RaiseLevel, Suspend, Resume],
-        &[Buy(0), VoidOrder(V1), PauseLater, Renew(2), AddPause],
-        &[Buy(0), VoidOrder(V1), PauseLater, Renew(2), Pay { gap: 0, days: 30 }],
+        &[Buy(0), VoidOrder, PauseLater, Renew(2), AddPause],
+        &[Buy(0), VoidOrder, PauseLater, Renew(2), Pay { gap: 0, days: 30 }],
         &[Subscribe(365), CloneTerminal { owner_reboots: true, review: Review::Reject }, Wait(35), Chore(1)],
         &[Buy(365), CLONE_AT_REBOOT, Wait(35), Reissue, StopCopies, CLONE_AT_REBOOT],
         &[Buy(30), CLONE, Suspend, StopCopies, Reset, Watch, Watch, Watch, Watch, Resume],
@@ -153,24 +178,23 @@ fn requests_take_only_what_they_name() {
     const UPGRADE: Action = PayOtherPlan { at_once: true, days: 30 };
     const NEXT_PLAN: Action = PayOtherPlan { at_once: false, days: 30 };
     let sequences: &[&[Action]] = &[
-        &[SubscribeLater(365), VoidOrder(V1)],
-        &[SubscribeLater(365), VoidOrder(V2)],
+        &[SubscribeLater(365), VoidOrder],
         &[SubscribeLater(30), Cancel(V1, 0)],
         &[SubscribeLater(365), CancelAtPeriodEnd, Cancel(V1, 0), Undo],
-        &[Subscribe(2), Wait(4), VoidOrder(V1), SetGrace(7)],
-        &[Subscribe(30), PauseLater, VoidOrder(V1), Card(V2)],
-        &[Buy(30), Pause(V2, 60), VoidOrder(V2), Card(V1), Wait(35), Wait(35)],
-        &[Subscribe(2), NEXT_PLAN, VoidOrder(V2), Card(V1)],
-        &[Import(1), Card(V1), VoidOrder(V2), VoidOrder(V2)],
-        &[Buy(30), Card(V1), VoidOrder(V1)],
-        &[Buy(30), Card(V1), Renew(30), VoidOrder(V1)],
-        &[Buy(30), Renew(30), VoidOrder(V1)],
-        &[Buy(2), Card(V1), Wait(410), Renew(365), VoidOrder(V1)],
-        &[Buy(2), Pay { gap: 0, days: 30 }, Wait(410), Renew(365), VoidOrder(V1)],
-        &[Buy(2), Renew(30), Wait(410), Renew(365), VoidOrder(V1)],
-        &[Buy(30), Pay { gap: 0, days: 30 }, Renew(30), VoidOrder(V1)],
-        &[Subscribe(30), Renew(30), Card(V2), VoidOrder(V1)],
-        &[Buy(30), Credit(2), Wait(410), Wait(35), Pay { gap: 0, days: 30 }, VoidOrder(V2)],
+        &[Subscribe(2), Wait(4), VoidOrder, SetGrace(7)],
+        &[Subscribe(30), PauseLater, VoidOrder, Card(V2)],
+        &[Buy(30), Pause(V2, 60), VoidOrder, Card(V1), Wait(35), Wait(35)],
+        &[Subscribe(2), NEXT_PLAN, VoidOrder, Card(V1)],
+        &[Import(1), Card(V1), VoidOrder, VoidOrder],
+        &[Buy(30), Card(V1), VoidOrder],
+        &[Buy(30), Card(V1), Renew(30), VoidOrder],
+        &[Buy(30), Renew(30), VoidOrder],
+        &[Buy(2), Card(V1), Wait(410), Renew(365), VoidOrder],
+        &[Buy(2), Pay { gap: 0, days: 30 }, Wait(410), Renew(365), VoidOrder],
+        &[Buy(2), Renew(30), Wait(410), Renew(365), VoidOrder],
+        &[Buy(30), Pay { gap: 0, days: 30 }, Renew(30), VoidOrder],
+        &[Subscribe(30), Renew(30), Card(V2), VoidOrder],
+        &[Buy(30), Credit(2), Wait(410), Wait(35), Pay { gap: 0, days: 30 }, VoidOrder],
         &[StartWithoutCatalog, Buy(0), Cancel(V2, 0), BuyByPlanName(30)],
         &[StartWithoutCatalog, Buy(30), IssueByPlanName, IssueByPlanName, ChangePlan(V2, 0), EditPlan],
         &[SubscribeLater(365), RenewUntil(2)],
@@ -181,24 +205,24 @@ fn requests_take_only_what_they_name() {
         &[Buy(0), ToggleAddOn, SellTerminal, GiveAddOn(30)],
         &[Buy(0), GiveAddOn(10), SellTerminal],
         &[Subscribe(2), Card(V2), Renew(2), Renew(10), Refund(0), Undo],
-        &[Subscribe(30), Card(V2), Renew(365), Wait(410), VoidOrder(V2), Credit(2)],
+        &[Subscribe(30), Card(V2), Renew(365), Wait(410), VoidOrder, Credit(2)],
         &[
             Subscribe(2),
             Pay { gap: 20, days: 400 },
             Card(V1),
             Wait(410),
-            VoidOrder(V1),
+            VoidOrder,
             Pay { gap: -5, days: 365 },
         ],
         &[SubscribeLater(2), ToggleAddOn, SellTerminal, ToggleAddOn, ChangePlan(V1, 0)],
         &[Buy(30), ToggleAddOn, SellTerminal, UPGRADE, EditPlan, ToggleAddOn, ToggleAddOn, EditPlan],
         &[Subscribe(30), NEXT_PLAN, SellTerminal],
         &[Buy(0), UPGRADE, Pause(V1, 30), SellTerminal],
-        &[Buy(0), Credit(10), ChangePlan(V1, 3), Wait(410), VoidOrder(V1), Credit(365)],
-        &[Buy(0), Credit(10), Wait(410), Credit(2), Refund(0), VoidOrder(V2), Watch, Wait(12)],
-        &[Buy(0), Credit(10), Wait(410), Pause(V2, 2), VoidOrder(V2), Watch, Wait(12)],
-        &[Buy(365), Credit(365), ChangePlan(V1, 3), Wait(410), VoidOrder(V1), Watch],
-        &[Buy(30), Credit(10), ChangePlan(V1, 3), Wait(410), VoidOrder(V1), Credit(365)],
+        &[Buy(0), Credit(10), ChangePlan(V1, 3), Wait(410), VoidOrder, Credit(365)],
+        &[Buy(0), Credit(10), Wait(410), Credit(2), Refund(0), VoidOrder, Watch, Wait(12)],
+        &[Buy(0), Credit(10), Wait(410), Pause(V2, 2), VoidOrder, Watch, Wait(12)],
+        &[Buy(365), Credit(365), ChangePlan(V1, 3), Wait(410), VoidOrder, Watch],
+        &[Buy(30), Credit(10), ChangePlan(V1, 3), Wait(410), VoidOrder, Credit(365)],
         &[Subscribe(10), UPGRADE, NEXT_PLAN, Renew(30), Pause(V1, 30), Pause(V1, 2), Resume],
         &[Subscribe(2), UPGRADE, PauseLater, Renew(2), NEXT_PLAN, SellTerminal],
         &[SubscribeLater(30), CancelAtPeriodEnd, TypeCard],
@@ -215,7 +239,7 @@ fn requests_take_only_what_they_name() {
 #[test]
 fn a_void_finds_the_time_of_a_code_from_before_ledgers() {
     let upgraded = |before: &[Action], after: &[Action]| {
-        [&[StartAtLevel(12)], before, &[RaiseLevel; 3], after, &[VoidOrder(V2)]].concat()
+        [&[StartAtLevel(12)], before, &[RaiseLevel; 3], after, &[VoidOrder]].concat()
     };
     let undone = [Buy(30), Renew(30), Undo];
     assert_laws_kept([
@@ -223,9 +247,9 @@ fn a_void_finds_the_time_of_a_code_from_before_ledgers() {
         upgraded(&undone, &[Card(V1)]),
         upgraded(&undone, &[Pay { gap: 0, days: 30 }]),
         upgraded(&[Buy(30), Renew(30)], &[]),
-        upgraded(&[Buy(30), Renew(30)], &[VoidOrder(V1)]),
-        upgraded(&[Buy(30), Renew(30)], &[Pay { gap: 2, days: 30 }, VoidOrder(V1)]),
-        upgraded(&[Buy(30), Card(V1)], &[VoidOrder(V1)]),
+        upgraded(&[Buy(30), Renew(30)], &[VoidOrder]),
+        upgraded(&[Buy(30), Renew(30)], &[Pay { gap: 2, days: 30 }, VoidOrder]),
+        upgraded(&[Buy(30), Card(V1)], &[VoidOrder]),
         upgraded(&[Buy(30), Card(V1), Pause(V1, 10), Wait(12)], &[]),
     ]);
 }

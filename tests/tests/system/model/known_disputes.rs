@@ -3,7 +3,7 @@
 use super::action::Action::{self, *};
 use super::action::Review;
 use super::action::Step;
-use super::action::Version::{V1, V2};
+use super::action::Version::V2;
 use super::client::Role::{Billing, Usual};
 use super::known::assert_laws_kept;
 use super::search::Search;
@@ -11,7 +11,7 @@ use super::search::Search;
 #[test]
 fn lost_writes_do_not_undo_a_code_entry() {
     let sequences: &[&[Action]] = &[
-        &[SubscribeLater(365), VoidOrder(V1), Forge, StartCopy, Watch, Buy(0), LoseWrites],
+        &[SubscribeLater(365), VoidOrder, Forge, StartCopy, Watch, Buy(0), LoseWrites],
         &[Buy(0), Forge, StartCopy, Watch, Reissue, LoseWrites],
         &[Buy(2), Watch, StartCopy, Wait(4), Buy(0), LoseWrites],
         &[Buy(0), Forge, StartCopy, Watch, Reissue, LoseWrites, Watch, LoseWrites],
@@ -80,7 +80,7 @@ fn an_operators_restriction_does_not_delay_the_refusal_of_a_copy() {
     #[rustfmt::skip]
     let steps = [
         (0, Buy(365)), (1, Buy(365)), (2, Buy(30)), (2, TypeVoidCode), (1, Settle), (1, Unbind), (1, Suspend), (0, Watch),
-        (2, Reinstate), (0, Watch), (1, Settle), (0, Watch), (1, MarkStolen), (0, VoidOrder(V2)), (0, Watch),
+        (2, Reinstate), (0, Watch), (1, Settle), (0, Watch), (1, MarkStolen), (0, VoidOrder), (0, Watch),
         (0, Offline { minutes: 10 }), (2, StartCopy), (0, Watch), (0, Watch), (2, Restrict(10)),
     ];
     let mut steps = steps.map(|(customer, action)| Step(customer, Usual, action));
@@ -93,7 +93,7 @@ fn a_copy_that_resets_does_not_delay_an_operators_restriction() {
     #[rustfmt::skip]
     let steps = [
         (0, Buy(365)), (1, Buy(365)), (2, Buy(30)), (2, TypeVoidCode), (1, Settle), (1, Unbind), (1, Suspend), (0, Watch),
-        (2, Reinstate), (0, Watch), (1, Settle), (0, Watch), (1, MarkStolen), (0, VoidOrder(V2)), (0, Watch),
+        (2, Reinstate), (0, Watch), (1, Settle), (0, Watch), (1, MarkStolen), (0, VoidOrder), (0, Watch),
         (0, Offline { minutes: 10 }), (2, StartCopy), (0, Watch), (1, Erase), (0, Watch), (2, ResetCopies), (2, Restrict(10)),
     ];
     let mut steps = steps.map(|(customer, action)| Step(customer, Usual, action));

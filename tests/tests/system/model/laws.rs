@@ -62,7 +62,7 @@ pub fn what_is_owed_plays(
 pub fn may_take(action: Action) -> bool {
     matches!(
         action,
-        Refund(_) | VoidOrder(_) | Undo | Cancel(..) | CancelAtPeriodEnd
+        Refund(_) | VoidOrder | Undo | Cancel(..) | CancelAtPeriodEnd
             | ChangePlan(..) | ToggleAddOn | EditPlan
             | Hold(_) | Suspend | SuspendMany(..)
             | Detach | Retire | Restrict(_) | Revoke | MarkStolen

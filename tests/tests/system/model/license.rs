@@ -215,8 +215,8 @@ impl License {
         }
     }
 
-    /// Returns the order, which ends a license without other payments. A renewal has no reference, so it may belong to the order.
-    pub fn void(&mut self, now: u64, keeps_renewals: bool) {
+    /// Returns the order, which ends a license without other payments.
+    pub fn void(&mut self, now: u64) {
         let is_prepaid = self.is_prepaid;
         let is_own = |it: &Payment| match is_prepaid {
             true => it.kind == PaymentKind::FirstCode,
@@ -228,12 +228,7 @@ impl License {
             .filter(|it| is_own(it) && it.credit > 0)
             .for_each(|it| rest.refund_one(&it.reference));
         rest.refund(is_own);
-        let is_other = |it: &Payment| match it.kind {
-            PaymentKind::Goodwill => false,
-            PaymentKind::Card => true,
-            _ => keeps_renewals || it.reference.is_some(),
-        };
-        if rest.payments.iter().any(is_other) {
+        if rest.payments.iter().any(|it| it.kind != PaymentKind::Goodwill) {
             *self = rest;
         } else if self.could_play(now) {
             let is_running = self.service_ends(now) > now;
@@ -373,9 +368,18 @@ impl License {
         self.paid_time(now).last().map_or(now, |paid| paid.end.max(now))
     }
 
-    /// Spends what was bought, in order. Each millisecond of it is served once: a pause moves it to the credit, and
-    /// credit is spent only where no period pays and no cancellation was in effect until `now`.
+    /// Whether a payment covers this moment. A bridged gap after credit is a gift.
+    pub fn is_bought_at(&self, at: u64) -> bool {
+        self.spend(at).iter().any(|(time, is_gift)| time.contains(&at) && !is_gift)
+    }
+
     fn paid_time(&self, now: u64) -> Vec<Range<u64>> {
+        self.spend(now).into_iter().map(|(time, _)| time).collect()
+    }
+
+    /// Spends what was bought, in order. Each millisecond of it is served once: a pause moves it to the credit, and
+    /// credit is spent only where no period pays and no cancellation was in effect until `now`. Each time says whether it is a gift.
+    fn spend(&self, now: u64) -> Vec<(Range<u64>, bool)> {
         let canceled = Vec::from_iter(self.interruptions.iter().cloned().chain(self.interruption(now)));
         let pauses = || self.holds.iter().filter(|hold| hold.name == "pause");
         let mut moments = BTreeSet::from_iter(self.renewals.iter().copied().chain([NEVER]));
@@ -397,7 +401,7 @@ impl License {
                 |it: &Hold| it.time.contains(&from) && it.included.iter().any(|part| part.contains(&from));
             let is_paused = self.is_paused_at(from) && !pauses().any(is_included);
             if is_paused || !self.has_period_at(from) && canceled.iter().any(|time| time.contains(&from)) {
-                paid.extend((credit > 0).then_some(from..to));
+                paid.extend((credit > 0).then_some((from..to, false)));
                 gap_ends = 0;
                 continue;
             }
@@ -410,7 +414,8 @@ impl License {
                     starts.filter(|at| (from + served..=from + served + DAY).contains(at)).min().unwrap_or(0);
             }
             let ends = if from < gap_ends { to } else { from + served };
-            paid.extend((ends > from).then_some(from..ends));
+            let parts = [(from..from + served, false), (from + served..ends, true)];
+            paid.extend(parts.into_iter().filter(|(time, _)| !time.is_empty()));
         }
         paid
     }

@@ -40,6 +40,10 @@ impl Cluster for LiveCluster {
         response
     }
 
+    fn log(&mut self, _: &[events::vocabulary::Event]) -> (u64, projector::Outcome) {
+        unreachable!("a real cluster has the newest feature level")
+    }
+
     fn keyring(&self) -> Arc<Keyring> {
         self.1.clone()
     }
@@ -97,6 +101,7 @@ impl Workload {
     }
 
     fn step(&mut self, number: usize, step: Step) -> bool {
+        let step = self.model.available(step);
         self.model.begin(number, step);
         let outcome = self.model.bill(step.2).map(|()| self.model.repeat_after_restore(step));
         self.expect(was_taken(outcome))

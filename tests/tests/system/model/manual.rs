@@ -42,9 +42,9 @@ citations! {
     USELESS_PAYMENT: "reference/ledger.md#payments-and-refunds", "the payment would give no service";
     FORBIDDEN: "reference/roles.md", "the caller's role lacks the permission";
     UNKNOWN_PLAN: "reference/ledger.md#which-plan-applies", "the plan is not defined";
-    V1_STATE: "reference/compatibility.md#licenses-in-api-version-1", "version 1 cannot change a license in this state";
-    V1_DATE: "reference/compatibility.md#licenses-in-api-version-1", "a renewal cannot shorten, nor a cancellation extend";
-    V1_CONVERSION: "reference/compatibility.md#licenses-in-api-version-1", "a code cannot hold what the license has";
+    V1_STATE: "reference/compatibility.md#changes-from-api-version-1", "version 1 cannot change a license in this state";
+    V1_DATE: "reference/compatibility.md#changes-from-api-version-1", "a renewal cannot shorten, nor a cancellation extend";
+    V1_CONVERSION: "reference/ledger.md#convert-paid-time-to-a-code", "a code cannot hold what the license has";
     CODE_STAYS_UNUSED: "customers/codes.md#top-ups", "the code stays unused";
     FOREIGN_HOLD: "customers/licenses.md#holds", "the hold has another owner";
     NOT_UNDOABLE: "reference/ledger.md#undo", "the change can no longer be undone";

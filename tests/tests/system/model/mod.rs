@@ -37,6 +37,7 @@ mod sweep;
 mod tally;
 mod terms;
 mod trials;
+mod version_1;
 mod world;
 
 pub use billing::RESELLER;

@@ -10,6 +10,7 @@ use super::outcome::{Outcome, Stop};
 use events::ids::DeviceId;
 use events::keyring::Keyring;
 use events::license::ActivationCode;
+use events::vocabulary::Event;
 use nodes::config::TokenDigest;
 use ops_simulation::Chance;
 use serde_json::{Value, json};
@@ -22,6 +23,8 @@ pub trait Cluster {
     /// How early a period starts that must follow the paid time without a gap, because the end of credit is not known exactly.
     const OVERLAP: u64 = 0;
     fn send(&mut self, request: &Request) -> (u16, Value);
+    /// Returns the log index, and the outcome of the first event.
+    fn log(&mut self, events: &[Event]) -> (u64, projector::Outcome);
     fn keyring(&self) -> Arc<Keyring>;
     /// Log time.
     fn now(&mut self) -> u64;
@@ -147,9 +150,8 @@ impl<C: Cluster> Model<C> {
         let key = format!("{:032}", self.trace.len());
         let mut request = Request { token: token.into(), path: path.into(), body, headers: Vec::new() };
         request.headers.extend(path.ends_with("license-changes").then(|| ("Muster-List", key.clone())));
-        request
-            .headers
-            .extend(path.ends_with("/renew").then(|| ("Muster-Unchanged-Since", u32::MAX.to_string())));
+        let is_conditional = path.ends_with("/customer");
+        request.headers.extend(is_conditional.then(|| ("Muster-Unchanged-Since", u32::MAX.to_string())));
         request.headers.push(("Idempotency-Key", key));
         let mut response = self.cluster.send(&request);
         if response.1["reason"] == "needs_number" {
@@ -170,8 +172,11 @@ impl<C: Cluster> Model<C> {
     pub fn submit(&mut self, permission: Permission, path: &str, body: Value) -> Outcome<Value> {
         let role = self.caller(permission);
         let size = ["changes", "payments"].iter().map(|list| items(&body[list]).count()).sum::<usize>();
-        let may = role == Role::Admin || permission.contains(&role) && (role != Role::Support || size <= 25);
         let (status, response) = self.post(&role.token(), path, body);
+        // Support's limit is on the licenses that change.
+        let refused = items(&response["rows"]).filter(|row| row["refused"].is_object()).count();
+        let size = size.saturating_sub(refused);
+        let may = role == Role::Admin || permission.contains(&role) && (role != Role::Support || size <= 25);
         Law::Roles.check(may == (status != 403), || format!("{role:?} got {status} from {path}"))?;
         match status {
             200 => Ok(response),

@@ -40,7 +40,7 @@ pub struct Outlook(Vec<Span>);
 struct Span {
     time: Range<u64>,
     served: Service,
-    /// Grace is not paid for.
+    /// Grace and a bridged gap after credit are not paid for.
     paid: Service,
 }
 
@@ -130,7 +130,7 @@ impl World<'_> {
             let device = state.slot_of(&device).and_then(|slot| state.device(slot)).unwrap();
             let entry = device.authorization();
             let plan = entry.license.filter(|_| entry.refusal.is_none());
-            let license = books.license_on(terminal).filter(|license| license.paid_until(at) > at);
+            let license = books.license_on(terminal).filter(|license| license.is_bought_at(at));
             let paid = license.map(|it| {
                 books.entitlements_of(&License { is_mixed: is_mixed || it.is_mixed, ..it.clone() }, at)
             });
@@ -150,7 +150,7 @@ fn without_pauses_from(now: u64, mut license: License, books: &Books) -> Outlook
     let dates = BTreeSet::from_iter(license.dates(now).into_iter().chain([now]));
     let span = |time: Range<u64>| {
         let at = sample(&time);
-        let paid = Service::of((license.paid_until(at) > at).then(|| books.entitlements_of(&license, at)));
+        let paid = Service::of(license.is_bought_at(at).then(|| books.entitlements_of(&license, at)));
         Span { time, served: paid.clone(), paid }
     };
     Outlook(times_between(&dates, now).into_iter().map(span).collect())

@@ -52,7 +52,9 @@ impl<C: Cluster> Model<C> {
             }
             ("adds_nothing", Card(_)) => (license.last_paid(now) == NEVER, CODE_STAYS_UNUSED),
             ("adds_nothing", Credit(_)) => (license.last_paid(now) == NEVER && is_staff, USELESS_PAYMENT),
-            ("adds_nothing", Pay { gap, days }) => (days.cast_signed() <= -gap && is_staff, USELESS_PAYMENT),
+            ("adds_nothing", Pay { gap, days }) => {
+                ((days.cast_signed() <= -gap || license.last_paid(now) == NEVER) && is_staff, USELESS_PAYMENT)
+            }
             ("adds_nothing", AllowTime(days) | PayOtherPlan { at_once: true, days }) => {
                 (license.paid_until(now) >= now + days * DAY && is_staff, USELESS_PAYMENT)
             }

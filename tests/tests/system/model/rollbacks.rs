@@ -379,6 +379,11 @@ fn what_was_revoked_or_erased_stays_so_unless_the_operator_excludes_it() {
 }
 
 #[test]
+fn an_erasure_whose_device_a_rollback_has_lost_conceals_its_earlier_reasons() {
+    try_seed(846_594_038).unwrap();
+}
+
+#[test]
 fn a_restore_that_repeats_nothing_breaks_the_law() {
     assert!(
         (0..10).any(|seed| matches!(run(seed, false), Err(Stop::Broken(Law::RevocationsOutlastRestores, _))))

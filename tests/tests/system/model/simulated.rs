@@ -6,6 +6,7 @@ use super::customer::TERMINALS;
 use super::office::Cluster;
 use super::tally::Tally;
 use authorizer::decision::{Refusal, SessionGrant};
+use events::batch::{Batch, BatchId};
 use events::identity::hardware_key::SoftwareKey;
 use events::ids::DeviceId;
 use events::keyring::Keyring;
@@ -264,6 +265,14 @@ impl Cluster for Simulated<'_> {
         }
         delayed.into_iter().for_each(|batch| drop(self.fleet.append(&batch)));
         response
+    }
+
+    fn log(&mut self, events: &[events::vocabulary::Event]) -> (u64, projector::Outcome) {
+        let index = self.fleet.projector().read(projector::Projector::applied) + 1;
+        let mut batch = Batch::new(BatchId { node: 99, boot: 1, counter: index });
+        events.iter().for_each(|event| batch.push(event).unwrap());
+        let mut committed = self.fleet.append(&batch.encode().unwrap()).unwrap();
+        (committed.index, committed.events.remove(0))
     }
 
     fn keyring(&self) -> Arc<Keyring> {

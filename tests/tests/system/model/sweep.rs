@@ -7,10 +7,10 @@ use super::known::assert_laws_kept;
 
 #[rustfmt::skip]
 const CHANGES: &[Action] = &[
-    Pay { gap: 2, days: 30 }, Credit(30), Refund(0), Card(V1), Card(V2), Renew(30), VoidOrder(V1), Pause(V1, 10), Pause(V2, 10),
+    Pay { gap: 2, days: 30 }, Credit(30), Refund(0), Card(V1), Card(V2), Renew(30), VoidOrder, Pause(V1, 10), Pause(V2, 10),
     PauseLater, Hold("unpaid"), Suspend, Cancel(V1, 10), Cancel(V2, 10), ChangePlan(V1, 3), ChangePlan(V2, 3), ToggleAddOn,
     PayOtherPlan { at_once: true, days: 10 }, PayOtherPlan { at_once: false, days: 30 }, AllowTime(40), GiveAddOn(10),
-    CancelAtPeriodEnd, VoidOrder(V2), RenewUntil(10),
+    CancelAtPeriodEnd, RenewUntil(10),
 ];
 
 #[test]

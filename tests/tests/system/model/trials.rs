@@ -29,26 +29,35 @@ fn card(shops: &mut Shops<'_>, plan: &str, days: u64, kind: Option<&str>) -> Val
         .take()
 }
 
+fn redeem(shops: &mut Shops<'_>, license: &str, code: &Value, is_typed: bool) {
+    if is_typed {
+        return shops.type_code(0, code);
+    }
+    let done = shops.admin(&format!("/v2/licenses/{license}/top-up"), json!({ "code": code }));
+    assert_eq!(done["warning"], Value::Null);
+}
+
 #[test]
 fn the_plan_of_a_card_follows_the_trial() {
     let mut rig = Rig::new();
     for kind in [None, Some("any_plan"), Some("same_plan")] {
-        for route in [None, Some("v1"), Some("v2")] {
+        for is_typed in [true, false] {
             let mut shops = Shops::new(&mut rig);
             let license = start_trial(&mut shops, "all-trial");
             let year = card(&mut shops, "basic", 365, kind);
-            match route {
-                None => shops.type_code(0, &year),
-                Some(version) => {
-                    let done = shops
-                        .admin(&format!("/{version}/licenses/{license}/top-up"), json!({ "code": year }));
-                    assert_eq!(done["warning"], Value::Null);
-                }
-            }
-            assert_eq!(service(&mut shops), [("all+tv".into(), 2), ("tv".into(), 365)], "{kind:?} {route:?}");
+            redeem(&mut shops, &license, &year, is_typed);
+            assert_eq!(
+                service(&mut shops),
+                [("all+tv".into(), 2), ("tv".into(), 365)],
+                "{kind:?} {is_typed}"
+            );
             let month = card(&mut shops, "basic", 30, Some("same_plan"));
             shops.type_code(0, &month);
-            assert_eq!(service(&mut shops), [("all+tv".into(), 2), ("tv".into(), 395)], "{kind:?} {route:?}");
+            assert_eq!(
+                service(&mut shops),
+                [("all+tv".into(), 2), ("tv".into(), 395)],
+                "{kind:?} {is_typed}"
+            );
         }
     }
 }
@@ -56,16 +65,17 @@ fn the_plan_of_a_card_follows_the_trial() {
 #[test]
 fn an_undo_makes_the_card_unused_and_withdraws_its_plan() {
     let mut rig = Rig::new();
-    for version in ["v1", "v2"] {
+    for is_typed in [true, false] {
         let mut shops = Shops::new(&mut rig);
         let license = start_trial(&mut shops, "trial");
         let year = card(&mut shops, "basic", 365, None);
-        let done = shops.admin(&format!("/{version}/licenses/{license}/top-up"), json!({ "code": year }));
-        shops.admin(&format!("/{version}/licenses/{license}/undo"), json!({ "change": done["index"] }));
-        assert_eq!(shops.admin("/v1/codes/find", json!({ "code": year }))["fate"], "unused", "{version}");
+        redeem(&mut shops, &license, &year, is_typed);
+        let change = shops.admin(&format!("/v2/licenses/{license}"), Value::Null)["undoable"].take();
+        shops.admin(&format!("/v2/licenses/{license}/undo"), json!({ "change": change }));
+        assert_eq!(shops.admin("/v1/codes/find", json!({ "code": year }))["fate"], "unused", "{is_typed}");
         let sports = card(&mut shops, "sports", 30, None);
         shops.type_code(0, &sports);
-        assert_eq!(service(&mut shops), [("all+tv".into(), 2), ("sports+tv".into(), 30)], "{version}");
+        assert_eq!(service(&mut shops), [("all+tv".into(), 2), ("sports+tv".into(), 30)], "{is_typed}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Takes steps in the simulation. Faults and changes of the whole cluster are here; the other actions have own files.
 
 use super::action::Action::{self, *};
-use super::action::{CUSTOMERS, INTERRUPTIONS, REGULARS, Review, Step};
+use super::action::{CUSTOMERS, INTERRUPTIONS, REGULARS, Step};
 use super::client::{ADMINISTER, ASSIST, Role};
 use super::customer::{Books, DAY, Dispute, MINUTE};
 use super::exemptions;
@@ -35,13 +35,12 @@ impl World<'_> {
     }
 
     pub fn step(&mut self, number: usize, step: Step) -> Outcome {
+        let step = self.available(step);
         self.begin(number, step);
         let Step(customer, _, action) = step;
         let license = self.books.customers[customer].license.as_ref();
-        let ends_suspension = match action {
-            Resume => license.is_some_and(|it| it.has_hold("suspension", self.cluster.now())),
-            _ => matches!(action, SuspendMany(_, Review::Revert)),
-        };
+        let ends_suspension =
+            action == Resume && license.is_some_and(|it| it.has_hold("suspension", self.cluster.now()));
         let is_exempt = self.books.level < NEWEST_LEVEL
             && self.books.level
                 < exemptions::first_level(

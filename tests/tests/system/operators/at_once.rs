@@ -70,21 +70,14 @@ fn at_once<T: Send>(commands: impl Iterator<Item = impl FnOnce() -> T + Send>) -
 fn renewals_add_up(kim: &Operator, lee: &Operator) {
     let before = &kim.json("license list")[0];
     let license = &text(&before["license"]);
-    let renewals = [(kim, 30), (lee, 30), (kim, 30), (lee, 7), (kim, 90), (lee, 30)].into_iter();
-    let renew = |(who, days): (&Operator, u64)| {
-        who.json(&format!("license renew {license} --days {days} --reason paid"))
+    let payments = [(kim, 30), (lee, 30), (kim, 30), (lee, 7), (kim, 90), (lee, 30)].into_iter().enumerate();
+    let pay = |(number, (who, days)): (usize, (&Operator, u64))| {
+        who.json(&format!("license pay {license} --reference {number} --credit {days}d --reason paid"))
     };
-    let answers = at_once(renewals.map(|renewal| move || renew(renewal)));
+    let answers = at_once(payments.map(|payment| move || pay(payment)));
     assert!(answers.iter().all(|done| done["duplicate"] == false), "{answers:?}");
-    let after = kim.json(&format!("license show {license}"));
-    assert_eq!(after["expires"], before["expires"].as_u64().unwrap() + 217 * DAY_MILLIS, "{after}");
-
-    kim.json(&format!("license renew {license} --endless --reason gift"));
-    assert_eq!(
-        kim.run(&format!("license renew {license} --days 30 --reason paid")).code,
-        4,
-        "and is not tried for ever"
-    );
+    let after = kim.json(&format!("license statement {license}"));
+    assert_eq!(after["term"]["ends"], before["expires"].as_u64().unwrap() + 217 * DAY_MILLIS, "{after}");
 }
 
 fn a_preview_is_shown_again(kim: &Operator, lee: &Operator) {

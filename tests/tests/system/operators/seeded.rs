@@ -31,7 +31,7 @@ enum ChangeKind {
         license: String,
         days: u64,
     },
-    /// Suspends or resumes a license.
+    /// Places or lifts a hold.
     Switch,
     Order,
     RuleAdded,
@@ -118,11 +118,15 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
         let (line, what) = match chance.index(10) {
             0..4 => {
                 let days = [7, 30, 30][chance.index(3)];
-                (format!("license renew {license} --days {days}"), ChangeKind::Renewal { license, days })
+                (
+                    format!("license pay {license} --reference {name} --credit {days}d"),
+                    ChangeKind::Renewal { license, days },
+                )
             }
-            4 => {
-                (format!("license {} {license}", ["suspend", "resume"][chance.index(2)]), ChangeKind::Switch)
-            }
+            4 => (
+                format!("license {} {license} unpaid", ["hold", "lift"][chance.index(2)]),
+                ChangeKind::Switch,
+            ),
             5 | 6 => {
                 (format!("device {} {device}", ["restrict", "reinstate"][chance.index(2)]), ChangeKind::Order)
             }
@@ -136,7 +140,7 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
         assert!([0, 3, 4].contains(&ran.code) || ran.stdout.contains("no rule"), "{line}: {}", ran.stdout);
         let done = (ran.code == 0).then(|| serde_json::from_str(&ran.stdout).unwrap());
         if let (Some(_), ChangeKind::Renewal { license, .. }) = (&done, &what) {
-            let read = who.run(&format!("license show {license}"));
+            let read = who.run(&format!("license statement {license}"));
             let is_told = read.code != 0 || read.stderr.contains("may be missing changes");
             assert!(
                 read.stdout.contains(&name) || is_told,
@@ -155,9 +159,9 @@ fn work(who: &Operator, number: usize, mut chance: Chance, licenses: &[Value], e
 }
 
 fn check_licenses_and_devices(auditor: &Operator, before: &[Value], changes: &[Change]) {
-    let show = |license: &Value| auditor.json(&format!("license show {}", text(&license["license"])));
+    let show = |license: &Value| auditor.json(&format!("license statement {}", text(&license["license"])));
     let after: Vec<Value> = before[..SHARED].iter().map(show).collect();
-    let moves: String = after.iter().map(Value::to_string).collect();
+    let moves: String = after.iter().map(|it| it["changes"].to_string()).collect();
     let orders = auditor.json("operation list").to_string();
     for change in changes {
         let effects = match change.what {
@@ -178,7 +182,7 @@ fn check_licenses_and_devices(auditor: &Operator, before: &[Value], changes: &[C
             ChangeKind::Renewal { days, .. } if moves.contains(&change.name) => Some(days * DAY_MILLIS),
             _ => None,
         });
-        assert_eq!(after["expires"], before["expires"].as_u64().unwrap() + paid.sum::<u64>(), "{after}");
+        assert_eq!(after["term"]["ends"], before["expires"].as_u64().unwrap() + paid.sum::<u64>(), "{after}");
     }
 }
 

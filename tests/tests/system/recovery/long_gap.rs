@@ -55,7 +55,7 @@ impl Server {
         until_true("a token", async || server.token(MONTHLY).await.is_some()).await;
         let license = server.token(MONTHLY).await.unwrap().license.to_string();
         let end = now().plus_millis(30 * DAY_MILLIS).to_string();
-        server.json(&format!("license cancel {license} --on {} --reason monthly", &end[..10]));
+        server.json(&format!("license cancellation {license} --on {} --reason monthly", &end[..10]));
         Some(Server { monthly_license: license, ..server })
     }
 

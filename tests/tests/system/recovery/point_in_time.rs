@@ -130,7 +130,7 @@ async fn a_young_node_with_default_settings_is_restored_and_a_suspension_is_undo
     }
     std::fs::remove_file(cluster.dir().join("released.csv.reference")).unwrap();
     cluster.json(&format!("license reissue {license} --out reissued.csv --reason test"));
-    cluster.json(&format!("license suspend {license} --reason test"));
+    cluster.json(&format!("license hold {license} fraud --reason test"));
     until("the token to be deleted", || (!has_token()).then_some(())).await;
 
     let (keyring, old_keyring) =

@@ -8,6 +8,7 @@ mod life;
 mod names;
 mod newer;
 mod openapi;
+mod paid_time;
 pub(crate) mod programs;
 mod recorded;
 mod rollback;

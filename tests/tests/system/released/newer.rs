@@ -72,7 +72,6 @@ async fn unknown_kinds_from_a_newer_node_are_shown_by_name_alongside_known_ones(
         (format!("device show {flagged}"), &["ghost", "frozen"]),
         (format!("device explain {restricted}"), &["pawned"]),
         ("license list".to_owned(), &["frozen"]),
-        (format!("license show {}", first("license list", "license")), &["frozen"]),
         ("case list --all".to_owned(), &["ghost", "clone"]),
         ("policy list".to_owned(), &["ghost", "quarantine", "held"]),
     ] {

@@ -301,8 +301,8 @@ async fn a_member_that_was_down_catches_up_by_snapshot_from_a_leader_of_the_othe
 const COMMANDS: &str = "status; member list; lot list; device list; device show DEVICE; device explain DEVICE --whole; \
     find DEVICE; flag list --all; flag report; case list --all; operation list; policy list; rule list; source bans; \
     rollout status; code issue --count 2 --plan basic --out more.csv; code list; license list; \
-    license renew LICENSE --days 30 --reason paid; license suspend LICENSE --reason dispute; \
-    license resume LICENSE --reason settled; license reissue LICENSE --out new.csv --reason lost; \
+    license pay LICENSE --reference a --credit 30d --reason paid; license hold LICENSE unpaid --reason dispute; \
+    license lift LICENSE unpaid --reason settled; license reissue LICENSE --out new.csv --reason lost; \
     device label DEVICE BOX-1; rollout group lab --add DEVICE; source ban home.shop-1 --for 1h --reason noise; \
     source unban home.shop-1 --reason quiet; policy adopt policies.toml --yes --reason same; \
     rule remove replay --yes --reason unwanted; operation trip-breaker --reason doubts; \
@@ -314,8 +314,10 @@ async fn clients_are_served(nodes: &Programs, clients: &Programs) {
     let mut cluster = Cluster::start(&Programs { agent: clients.agent.clone(), ..nodes.clone() }).await;
     let device = cluster.staged.stage.agents[0].0.device.to_string();
     let license = || -> Value {
-        serde_json::from_str(&cluster.run(&clients.muster, &format!("license show --device {device} --json")))
-            .unwrap()
+        serde_json::from_str(
+            &cluster.run(&clients.muster, &format!("license statement --device {device} --json")),
+        )
+        .unwrap()
     };
     let before = license();
     let policies = cluster.run(&released().unwrap().muster, "policy show --shipped");
@@ -324,7 +326,7 @@ async fn clients_are_served(nodes: &Programs, clients: &Programs) {
         let line = line.replace("DEVICE", &device).replace("LICENSE", before["license"].as_str().unwrap());
         cluster.run(&clients.muster, &line);
     }
-    assert_eq!(license()["expires"], before["expires"].as_u64().unwrap() + 30 * 86_400_000);
+    assert_eq!(license()["term"]["ends"], before["term"]["ends"].as_u64().unwrap() + 30 * 86_400_000);
 
     for agent in [&nodes.agent, &clients.agent] {
         let stage = &mut cluster.staged.stage;

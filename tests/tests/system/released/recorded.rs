@@ -95,6 +95,14 @@ fn metric_names(text: &str) -> BTreeSet<String> {
     text.lines().map(name).collect()
 }
 
+/// The changelog names the successor of a removed route. Later answers depend on its effect.
+fn after_upgrade_steps(path: &str) -> String {
+    match path.strip_prefix("/v1/licenses/") {
+        Some(rest) if rest.ends_with("/undo") => format!("/v2/licenses/{rest}"),
+        _ => path.to_owned(),
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_of_a_release_get_the_same_answers_webhooks_and_metrics() {
     for release in releases_with("requests.jsonl") {
@@ -124,7 +132,7 @@ async fn clients_of_a_release_get_the_same_answers_webhooks_and_metrics() {
                 })
                 .await;
             }
-            let request = stored.request(&was.method, &was.path).body(was.body);
+            let request = stored.request(&was.method, &after_upgrade_steps(&was.path)).body(was.body);
             let request =
                 was.heads.iter().fold(request, |request, (name, value)| request.header(name, value));
             let (at, answer) = (format!("{} {}: ", was.method, was.path), request.send().await.unwrap());

@@ -1,6 +1,6 @@
 //! Commands for the codes of an order or a batch.
 
-use crate::cli::commands::license::code_in;
+use crate::cli::commands::license::new_code::code_in;
 use crate::cli::shared::answer::fields;
 use crate::cli::shared::confirmation::ask_if_warned;
 use crate::cli::shared::lists::Consent;

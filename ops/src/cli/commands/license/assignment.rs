@@ -1,16 +1,13 @@
-//! The `muster license` commands that create a license, and set its device, customer and add-ons.
+//! The `muster license` commands that create a license, and set its device.
 
-use super::code_in;
+use super::new_code::code_in;
 use super::statement::report;
-use crate::cli::shared::confirmation::ask_if_warned;
-use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use events::ids::{DeviceId, LicenseId};
-use events::time::Timestamp;
 use events::vocabulary::license::Plan;
-use nodes_api::billing::{AssignDevice, CreateLicense, DetachDevice, LicenseChanged, SetAddOns, SetCustomer};
+use nodes_api::billing::{AssignDevice, CreateLicense, DetachDevice, LicenseChanged};
 use nodes_api::{PlainCode, ReissueLicense, endpoints};
 use nodes_client::Api;
 use provisioning::codes::SaleTerms;
@@ -67,32 +64,6 @@ pub(crate) enum AssignmentCommand {
         #[command(flatten)]
         signature: Signature,
     },
-    /// Set the entitlements that a license has in addition to its plan
-    AddOns {
-        /// License ID (lic_…)
-        license: LicenseId,
-        /// An add-on; can be repeated. Pass "" for none
-        #[arg(long, value_name = "NAME", value_delimiter = ',', required = true)]
-        entitlement: Vec<String>,
-        /// Give these add-ons until the end of this day, and keep all others
-        #[arg(long, value_name = "TIME", value_parser = super::ledger::end)]
-        until: Option<Timestamp>,
-        #[command(flatten)]
-        _consent: Consent,
-        #[command(flatten)]
-        signature: Signature,
-    },
-    /// Set or erase the customer reference of a license
-    Customer {
-        /// License ID (lic_…)
-        license: LicenseId,
-        /// Your ID of the customer
-        #[arg(required_unless_present = "erase")]
-        customer: Option<String>,
-        /// Erase the customer reference
-        #[arg(long, conflicts_with = "customer")]
-        erase: bool,
-    },
 }
 
 pub(super) async fn run(global: &Global, api: &Api, command: AssignmentCommand) -> Result<()> {
@@ -118,22 +89,6 @@ pub(super) async fn run(global: &Global, api: &Api, command: AssignmentCommand) 
             let request = DetachDevice { issue_code: false, by: Some(by), reason };
             let detached = api.post(endpoints::DETACH_DEVICE.at(license), &request).await?;
             with_code(api, detached, code_out.as_deref(), signature).await?
-        }
-        AssignmentCommand::AddOns {
-            license,
-            entitlement: mut add_ons,
-            signature: Signature { reason, by },
-            until,
-            ..
-        } => {
-            add_ons.retain(|name| !name.trim().is_empty());
-            let request = SetAddOns { add_ons, until, by: Some(by), reason };
-            let send = || api.post(endpoints::SET_ADD_ONS.at(license), &request);
-            ask_if_warned(send()).await?;
-            send().await?
-        }
-        AssignmentCommand::Customer { license, customer, .. } => {
-            api.post(endpoints::SET_CUSTOMER.at(license), &SetCustomer { customer, by: None }).await?
         }
     };
     report(global, &changed)

@@ -49,9 +49,12 @@ pub(crate) struct ChangeArguments {
     /// For renew and cancel: the last day, a time, `never` or `now`. For pause: the day on which service resumes
     #[arg(long, value_name = "TIME")]
     ends: Option<String>,
-    /// For change-plan: the name of a plan that codes have been issued with
+    /// For change-plan: the name of a plan
     #[arg(long, value_name = "NAME")]
     plan: Option<String>,
+    /// The hold that suspend places and resume lifts [default: unpaid]
+    #[arg(long, value_name = "NAME", value_parser = ["unpaid", "fraud", "pause", "suspension"])]
+    hold: Option<String>,
     #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
@@ -71,7 +74,7 @@ struct LineResult {
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: ChangeArguments) -> Result<()> {
-    let ChangeArguments { list, date_order, reference, batch, action, ends, plan, consent, signature } =
+    let ChangeArguments { list, date_order, reference, batch, action, ends, plan, hold, consent, signature } =
         arguments;
     let lines = match (list, reference.map(Sale::Order).or(batch.map(Sale::Batch))) {
         (Some(list), _) => read_list(&list, date_order)?,
@@ -82,7 +85,7 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: ChangeArguments) 
         }
         (None, None) => return Err(usage("specify --list, --reference or --batch")),
     };
-    send(global, api, (&lines, "license"), consent, signature).await
+    send(global, api, (&lines, "license"), hold, consent, signature).await
 }
 
 /// Voids unused codes by their ids, or all of a batch.
@@ -105,7 +108,7 @@ pub(crate) async fn void_codes(
         }
         None => BTreeSet::from_iter(ids).into_iter().map(|id| (None, row(id))).collect(),
     };
-    send(global, &api, (&lines, "code"), consent, Signature { reason, by: String::new() }).await
+    send(global, &api, (&lines, "code"), None, consent, Signature { reason, by: String::new() }).await
 }
 
 /// Builds a copy of `change` for each code in the sale to which it applies.
@@ -134,6 +137,7 @@ async fn send(
     global: &Global,
     api: &Api,
     (lines, noun): (&[NumberedRow], &str),
+    hold: Option<String>,
     consent: Consent,
     Signature { reason, by }: Signature,
 ) -> Result<()> {
@@ -142,8 +146,13 @@ async fn send(
     let (mut results, by) = (Vec::new(), Some(by).filter(|by| !by.is_empty()));
     let send = async |some: &[NumberedRow]| {
         let changes = some.iter().map(|(_, row)| row.clone()).collect();
-        let request =
-            ChangeLicenses { changes, use_ledger: false, hold: None, by: by.clone(), reason: reason.clone() };
+        let request = ChangeLicenses {
+            changes,
+            use_ledger: true,
+            hold: hold.clone(),
+            by: by.clone(),
+            reason: reason.clone(),
+        };
         let done = api.post(endpoints::CHANGE_LICENSES, &request).await?;
         results.extend(some.iter().zip(done.rows).map(|((line, row), done)| LineResult {
             line: *line,
@@ -153,7 +162,9 @@ async fn send(
         Ok(())
     };
     consent.send_in_parts(global, question, (lines.len(), noun), lines.chunks(ROWS_MAX), send).await?;
-    results.iter().for_each(|result| pages::warn(result.done.warning.as_deref()));
+    for LineResult { license, done, .. } in &results {
+        pages::warn(done.warning.as_ref().map(|warning| format!("{license}: {warning}")).as_deref());
+    }
     let refused = || results.iter().filter_map(|it| Some((it, it.done.refused.as_ref()?.message.as_str())));
     global.print(&results, |results| {
         let before = results.iter().filter(|result| result.done.duplicate).count();

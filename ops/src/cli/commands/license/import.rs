@@ -25,7 +25,7 @@ const PLANS_NAMED_MAX: usize = 20;
 /// subscription). `ends` is the last paid day, a time, Unix seconds or `never`. An assigned terminal starts to play without a code.
 /// For the export of a billing system, name its columns with --column.
 ///
-/// You can run the command again, after an interruption or with a newer export. It never shortens a license. With
+/// You can run the command again, after an interruption or with a newer export. It never shortens the paid time. With
 /// --json, it prints the license ID of each line. `muster bulk-change undo` reverts an import of more than five lines.
 #[derive(Args)]
 pub(crate) struct ImportArguments {
@@ -39,6 +39,9 @@ pub(crate) struct ImportArguments {
     /// Check every line against the cluster, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Change plans and holds even if the file seems to be older than one that was imported before
+    #[arg(long)]
+    allow_older: bool,
     #[command(flatten)]
     signature: Signature,
 }
@@ -53,10 +56,17 @@ struct LineResult<'a> {
 }
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: ImportArguments) -> Result<()> {
-    let ImportArguments { file, format, reseller, dry_run, signature: Signature { reason, by } } = arguments;
+    let ImportArguments { file, format, reseller, dry_run, allow_older, signature: Signature { reason, by } } =
+        arguments;
     let lines = import_file::read(&file, &format)?;
-    let request =
-        ImportLicenses { licenses: Vec::new(), reseller, validate_only: dry_run, by: Some(by), reason };
+    let request = ImportLicenses {
+        licenses: Vec::new(),
+        reseller,
+        validate_only: dry_run,
+        allow_older,
+        by: Some(by),
+        reason,
+    };
     let mut results = Vec::with_capacity(lines.len());
     let send = async |part: &[ImportLine]| {
         let licenses = part.iter().map(|line| line.license.clone()).collect();

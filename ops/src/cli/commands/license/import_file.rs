@@ -179,7 +179,7 @@ impl<'a> LineReader<'a> {
         match status {
             Status::Stopped => self.notes.push((
                 row.line,
-                "no paid time, because of the status; to keep it, pass --status VALUE=disabled",
+                "adds no paid time, because of the status, and time that the license has stays; for its time and a hold, pass --status VALUE=disabled",
             )),
             Status::Overdue => self.notes.push((row.line, "overdue, but served until the end date")),
             Status::Running | Status::Disabled | Status::Paused | Status::Ended => {}

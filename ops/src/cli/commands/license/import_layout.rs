@@ -66,7 +66,7 @@ pub(super) enum Status {
     Overdue,
     /// It has no service, but may be paid later.
     Stopped,
-    /// It is paid for, but switched off. Only `--status` gives this meaning.
+    /// It is paid for, but switched off.
     Disabled,
     /// Like `Disabled`, but its end date may be missing.
     Paused,
@@ -84,6 +84,7 @@ impl Status {
             | "pending_cancel"
             | "pending_cancellation" => Status::Running,
             "past_due" => Status::Overdue,
+            "disabled" => Status::Disabled,
             "paused" => Status::Paused,
             "unpaid" | "on_hold" | "suspended" | "pending" | "incomplete" | "future" => Status::Stopped,
             "canceled" | "cancelled" | "expired" | "incomplete_expired" | "terminated" | "completed"
@@ -240,9 +241,7 @@ fn parse_plan(text: &str) -> Result<(String, String), &'static str> {
 }
 
 fn parse_status(text: &str) -> Result<(String, Status), &'static str> {
-    let meaning =
-        |name| if name_of(name) == "disabled" { Some(Status::Disabled) } else { Status::parse(name) };
     let status =
-        text.rsplit_once('=').and_then(|(value, name)| Some((value.trim().to_owned(), meaning(name)?)));
+        text.rsplit_once('=').and_then(|(value, name)| Some((value.trim().to_owned(), Status::parse(name)?)));
     status.ok_or("expected VALUE=STATUS, where STATUS is one such as active, disabled, unpaid or canceled")
 }

@@ -24,8 +24,8 @@ use projector::view::PaymentView;
 pub(crate) enum LedgerCommand {
     /// Record a payment: a period, credit, or a code
     ///
-    /// A payment never shortens a license, lifts no hold, and keeps a cancellation. Credit is used only while no period
-    /// covers the license.
+    /// A payment never shortens a license, and keeps a cancellation. It lifts only the hold `unpaid` that has its reference.
+    /// Credit is used only while no period covers the license.
     #[command(group(ArgGroup::new("time").required(true).args(["until", "duration", "endless", "credit", "code"])))]
     Pay {
         /// License ID (lic_…)
@@ -286,10 +286,6 @@ pub(super) fn end_after(start: Option<Timestamp>, seconds: Option<u64>) -> Optio
 
 fn start(text: &str) -> Result<Timestamp, TimeError> {
     times::plausible(times::time(text, now(), TimeRole::Start)?, now(), false)
-}
-
-pub(super) fn end(text: &str) -> Result<Timestamp, TimeError> {
-    times::plausible(times::time(text, now(), TimeRole::End)?, now(), false)
 }
 
 pub(super) fn future_end(text: &str) -> Result<Timestamp, TimeError> {

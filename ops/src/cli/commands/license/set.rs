@@ -1,9 +1,7 @@
 //! `muster license set`: changes the plan, the add-ons or the customer.
 
-use super::assignment::{self, AssignmentCommand};
 use super::ledger::{end_after, future_end, paid_length};
 use super::statement::report;
-use super::subscription::plan_start;
 use crate::cli::shared::confirmation::ask_if_warned;
 use crate::cli::shared::lists::Consent;
 use crate::cli::shared::options::{Global, Signature};
@@ -11,10 +9,11 @@ use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
 use events::ids::LicenseId;
 use events::time::Timestamp;
-use nodes_api::billing::{SelectPlan, SetAddOns};
+use nodes_api::billing::{SelectPlan, SetAddOns, SetCustomer};
 use nodes_api::endpoints;
 use nodes_client::Api;
 use nodes_client::exit::usage;
+use ops_present::times;
 use projector::names::same;
 use projector::view::LicenseDetails;
 
@@ -58,15 +57,16 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: SetArguments) -> 
     match arguments {
         SetArguments { license, plan: Some(plan), on, signature, .. } => {
             let Signature { reason, by } = signature;
-            let request = SelectPlan { plan, starts: plan_start(on)?, by: Some(by), reason };
+            let starts = on.map(|text| times::start(&text, times::now(), false)).transpose();
+            let starts = starts.map_err(|why| usage(format!("--on: {why}")))?;
+            let request = SelectPlan { plan, starts, by: Some(by), reason };
             let send = || api.post(endpoints::SELECT_PLAN.at(license), &request);
             ask_if_warned(send()).await?;
             report(global, &send().await?)
         }
         SetArguments { license, customer: Some(customer), .. } => {
-            let customer = Some(customer).filter(|it| !it.is_empty());
-            let command = AssignmentCommand::Customer { license, erase: customer.is_none(), customer };
-            assignment::run(global, api, command).await
+            let request = SetCustomer { customer: Some(customer).filter(|it| !it.is_empty()), by: None };
+            report(global, &api.post(endpoints::SET_CUSTOMER.at(license), &request).await?)
         }
         SetArguments { license, .. } => {
             let read = || api.get(endpoints::SHOW_LICENSE_DETAILS.at(license));

@@ -7,6 +7,7 @@ use events::ids::{DeviceId, LicenseId};
 use nodes_api::billing::{LicenseChanged, LicenseDetailsQuery};
 use nodes_api::endpoints;
 use nodes_client::Api;
+use nodes_client::exit::{REFUSED, coded};
 use ops_present::listing::{Listing, pages};
 use ops_present::output::{Column, or_dash};
 use ops_present::views::ledger::{credit_text, hold_text, payment_text, status_text, term_summary};
@@ -42,7 +43,7 @@ pub(crate) const COLUMNS: &[Column<LicenseDetails>] = &[
 
 pub(super) async fn run(global: &Global, api: &Api, arguments: StatementArguments) -> Result<()> {
     let license = match arguments.device {
-        Some(device) => Some(super::license_of(api, device).await?),
+        Some(device) => Some(license_of(api, device).await?),
         None => arguments.license,
     };
     if let Some(license) = license {
@@ -56,6 +57,12 @@ pub(super) async fn run(global: &Global, api: &Api, arguments: StatementArgument
     Listing::new(global.format(), COLUMNS)
         .print(api, endpoints::LIST_LICENSE_DETAILS.with(&query), usize::MAX, "license")
         .await
+}
+
+async fn license_of(api: &Api, device: DeviceId) -> Result<LicenseId> {
+    let detail = api.get(endpoints::DEVICE.at(device)).await?;
+    let license = detail.license.map(|license| license.license);
+    license.ok_or_else(|| coded(REFUSED, format!("{device} has no license")))
 }
 
 pub(super) fn report(global: &Global, changed: &LicenseChanged) -> Result<()> {

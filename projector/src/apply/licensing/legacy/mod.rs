@@ -7,8 +7,9 @@ mod plans;
 mod ranking;
 mod tokens;
 mod upgrade;
+mod version_1;
 
-pub(super) use super::v1::legacy::{has_single_end_date, with_ledger_entries};
+pub(super) use super::prepaid::legacy::{has_single_end_date, with_ledger_entries};
 pub(super) use codes::*;
 pub(super) use ledgers::*;
 pub(crate) use plans::*;

@@ -4,7 +4,8 @@ use super::network;
 use crate::redteam::trial::Trial;
 use anyhow::{Context as _, Result};
 use events::ids::DeviceId;
-use nodes_api::{LicenseDone, TransferLicense, endpoints};
+use nodes_api::billing::{AssignDevice, LicenseChanged};
+use nodes_api::endpoints;
 use std::time::Duration;
 
 /// The node being read may lag behind the one that granted the license.
@@ -46,8 +47,8 @@ async fn move_license(trial: &Trial<'_>, from: DeviceId, to: DeviceId) -> Result
         environment.ask_until(KNOWN_WITHIN, |fold| fold.device(fold.slot_of(&from)?)?.license()).await?;
     let license = license.context("a terminal without a license")?;
     let (by, reason) = (Some("the suite".to_owned()), "a part of the attack".to_owned());
-    let moved = TransferLicense { from, to, by, reason };
-    let LicenseDone { index, .. } =
-        environment.local.nodes.api.post(endpoints::TRANSFER_LICENSE.at(license), &moved).await?;
+    let moved = AssignDevice { device: to.to_string(), swap: false, by, reason };
+    let LicenseChanged { index, .. } =
+        environment.local.nodes.api.post(endpoints::ASSIGN_DEVICE.at(license), &moved).await?;
     environment.wait_until_applied(index).await
 }

@@ -123,5 +123,11 @@ fn permitted(books: &Books, plan: Option<Plan>) -> Days {
     let of_periods = (0..books.today()).filter(covers).count() as Days;
     let of_credit = books.grants.iter().filter(counts).map(Grant::usable_credit).sum::<Days>();
     let periods = books.grants.iter().filter(|grant| grant.credit == 0).count() as Days;
-    of_periods + of_credit + periods * (1 + books.grace) + books.recalculated
+    // Law 4: a late payment gives back the credit that has served its past days.
+    let late = books.grants.iter().map(|it| it.recorded.min(it.period.end).saturating_sub(it.period.start));
+    of_periods
+        + of_credit
+        + periods * (1 + books.grace)
+        + books.recalculated
+        + late.sum::<Days>().min(of_credit)
 }

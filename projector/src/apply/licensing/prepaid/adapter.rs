@@ -1,11 +1,11 @@
-//! Maps the requests of API version 1 to ledger entries.
+//! Maps requests to ledger entries.
 
-mod legacy;
+pub(super) mod legacy;
 
 use super::pause::shifted;
 use super::request::Request;
 use crate::apply::working_state::WorkingState;
-use crate::state::ledger::{Entry, Fact, HoldId, Ledger, Origin, RENEWAL_PREFIX};
+use crate::state::ledger::{Entry, Fact, HoldId, Ledger, Origin};
 use crate::state::license::{License, license_id};
 use crate::state::subscription::ChangeDetail;
 use events::ids::{CodeDigest, LogIndex};
@@ -13,7 +13,6 @@ use events::time::Timestamp;
 use events::vocabulary::billing::{End, HoldName};
 
 const PAUSE: HoldId = HoldId::without_owner(HoldName::Pause);
-const SUSPENSION: HoldId = HoldId::without_owner(HoldName::Suspension);
 
 struct Draft<'a> {
     state: &'a WorkingState,
@@ -28,10 +27,6 @@ impl WorkingState {
         let now = self.stamp;
         let mut draft = Draft { state: self, at, license, ledger: self.ledger(at) };
         match request {
-            Request::Renew(expires) if legacy::discards_later_entries(self) => {
-                legacy::renew(&mut draft, End::from_expiry(expires))
-            }
-            Request::Renew(expires) => draft.renew(End::from_expiry(expires)),
             Request::TopUp(code) => {
                 self.code_at(&code)
                     .and_then(|code| self.code_payment(code))
@@ -40,18 +35,11 @@ impl WorkingState {
                 draft.restart();
             }
             Request::RefundTopUp(code) => draft.refund_top_up(code),
-            Request::Cancel(ends) => draft.cancel(ends),
             Request::Repay(_) => {
                 let ends = if license.has_ended() { license.expires } else { now };
                 draft.add(legacy::repayment(self, ends).unwrap_or(Fact::Repaid { ends }));
                 draft.cancel(ends);
             }
-            Request::Pause(until) => draft.add(Fact::Hold { id: PAUSE, starts: now, until: End::At(until) }),
-            Request::Suspend => {
-                draft.lift(|hold| *hold == PAUSE);
-                draft.add(Fact::Hold { id: SUSPENSION, starts: now, until: End::Never });
-            }
-            Request::Resume => draft.lift(HoldId::is_v1),
         }
         draft.ledger
     }
@@ -103,23 +91,6 @@ impl Draft<'_> {
         if !self.is_paid_until(until) {
             self.add(Fact::EndSet { until });
         }
-    }
-
-    /// The date includes the time that the license has. Paid time and pauses after that time stay.
-    fn renew(&mut self, until: End) {
-        let now = self.state.stamp;
-        self.restart();
-        let paid = self.ledger.status(now).paid_until.unwrap_or(End::At(now));
-        if paid <= until {
-            self.add_renewal_period(until);
-            if let Some(paid_until) = paid.time().filter(|_| self.ledger.facts().any(Fact::may_give_credit)) {
-                self.add(Fact::Renewal { paid_until: paid_until.max(now) });
-            }
-        }
-    }
-
-    fn add_renewal_period(&mut self, until: End) {
-        self.add(Fact::period(format!("{RENEWAL_PREFIX}{}", self.state.applied), self.state.stamp, until));
     }
 
     /// A payment withdraws a cancellation, and a license that has ended starts again without its suspension.

@@ -1,4 +1,4 @@
-//! Stores the ledger of a request of API version 1, and reports the changes that clients of that version expect.
+//! Stores the ledger of a request, and reports it as a change of the license's end.
 
 use super::pause::shifted;
 use super::request::Request;
@@ -16,9 +16,9 @@ use events::vocabulary::billing::End;
 
 /// The end of a license, as a change reports it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct ReportedEnd {
-    expires: Timestamp,
-    cancelled_from: Option<Timestamp>,
+pub(super) struct ReportedEnd {
+    pub expires: Timestamp,
+    pub cancelled_from: Option<Timestamp>,
     is_repaid: bool,
 }
 
@@ -30,9 +30,6 @@ impl Step<'_> {
         {
             self.continue_trial(edit, code);
         }
-        if matches!(request, Request::Suspend | Request::Resume) {
-            self.let_go_of(&edit.license);
-        }
         self.store_and_report(edit, ledger, |step, end| step.report_request(edit, request, end));
     }
 
@@ -40,7 +37,6 @@ impl Step<'_> {
         let license = edit.license;
         let cancelled_from = edit.before.and_then(|before| before.cancelled_from);
         match request {
-            Request::Renew(_) | Request::Cancel(_) => self.report_end(edit, end, ChangeDetail::None),
             Request::TopUp(digest) => {
                 if let Some(code) = self.state.code_at(&digest) {
                     self.set_code_status(code, CodeStatus::ToppedUp(edit.at));
@@ -71,26 +67,6 @@ impl Step<'_> {
                     ReportedEnd { cancelled_from: Some(paid), is_repaid: true, ..end },
                     detail,
                 );
-            }
-            Request::Pause(until) => {
-                self.report_suspension(edit, until);
-                self.report_pause_shift(edit, end);
-            }
-            Request::Suspend => {
-                if license.is_paused() {
-                    self.report_pause_shift(edit, end);
-                }
-                self.signal_suspension(&edit.id);
-                self.record_move(edit, LicenseMove::Suspended, None, ChangeDetail::None);
-            }
-            // The end of a pause says nothing about the device, so automation gets no cool-down.
-            Request::Resume if license.is_paused() => {
-                self.record_move(edit, LicenseMove::Resumed, None, ChangeDetail::PauseEnd);
-                self.report_pause_shift(edit, end);
-            }
-            Request::Resume => {
-                self.leave_owner_alone(&edit.id);
-                self.record_move(edit, LicenseMove::Resumed, None, ChangeDetail::None);
             }
         }
     }
@@ -130,7 +106,7 @@ impl Step<'_> {
         self.end_add_ons_when_due(edit.at);
     }
 
-    fn store_and_report(
+    pub(super) fn store_and_report(
         &mut self,
         edit: &LicenseEdit<'_>,
         ledger: Ledger,
@@ -161,7 +137,7 @@ impl Step<'_> {
         });
     }
 
-    fn report_end(&mut self, edit: &LicenseEdit<'_>, end: ReportedEnd, detail: ChangeDetail) {
+    pub(super) fn report_end(&mut self, edit: &LicenseEdit<'_>, end: ReportedEnd, detail: ChangeDetail) {
         let ReportedEnd { expires, cancelled_from, is_repaid } = end;
         if let Some(license) = self.state.licenses.get_mut(edit.at) {
             license.expires = expires;
@@ -174,19 +150,6 @@ impl Step<'_> {
         };
         self.add_license_history(&edit.license, history);
         self.record_move(edit, LicenseMove::Renewed { expires }, cancelled_from, detail);
-    }
-
-    /// A cancellation keeps its author.
-    fn report_pause_shift(&mut self, edit: &LicenseEdit<'_>, end: ReportedEnd) {
-        if end.cancelled_from.unwrap_or(end.expires) != Timestamp::ZERO {
-            let cancellation = self.state.cancellation(edit.at).cloned();
-            let edit = cancellation.as_ref().map_or(*edit, |it| LicenseEdit {
-                by: &it.by,
-                reason: &it.reason,
-                ..*edit
-            });
-            self.report_end(&edit, end, ChangeDetail::PauseShift);
-        }
     }
 
     /// Also recalls the token. With `until`, it is a pause.

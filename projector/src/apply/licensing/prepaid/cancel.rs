@@ -21,9 +21,7 @@ use events::vocabulary::billing::HoldName;
 use events::vocabulary::license::Plan;
 use events::vocabulary::operation::Cause;
 use events::vocabulary::shared::{DirectiveId, OperationKind};
-use events::vocabulary::{
-    CodesIssued, LicenseCancelled, LicenseConvertedToCode, OperationOrdered, SaleVoided,
-};
+use events::vocabulary::{CodesIssued, LicenseConvertedToCode, OperationOrdered, SaleVoided};
 use std::ops::Range;
 
 /// The ordinals of an entry's recalls follow those of its events. Further recalls wait for the next entry.
@@ -78,10 +76,6 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    pub(crate) fn license_cancelled(&mut self, event: &LicenseCancelled) -> Outcome {
-        self.request((&event.license, &event.by, &event.reason), Request::Cancel(event.ends.max(self.now)))
-    }
-
     /// The projector checks the current state of each code, so a code that was redeemed a moment ago is included.
     pub(crate) fn sale_voided(&mut self, event: &SaleVoided) -> Outcome {
         if event.codes.len() > CODES_PER_EVENT_MAX {
@@ -90,13 +84,13 @@ impl Step<'_> {
         let codes: Option<Vec<_>> = event.codes.iter().map(|code| self.state.code_at(code)).collect();
         let Some(codes) = codes else { return Outcome::Declined(Decline::UnknownCode) };
         let mut outcome = Outcome::Duplicate;
-        let refund = legacy::refund_request(self.state, self.now).unwrap_or(Request::Repay(None));
         for (code, digest) in codes.into_iter().zip(&event.codes) {
             let edit = |at| self.state.edit(at, &event.by, &event.reason);
             let is_done = match self.state.codes.get(code).map(|code| code.status) {
-                Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) => {
-                    edit(at).is_some_and(|edit| self.run_request(&edit, refund).is_ok())
-                }
+                Some(CodeStatus::Used(at) | CodeStatus::Replaced(at)) => edit(at).is_some_and(|edit| {
+                    let canceled = legacy::refund_as_cancellation(self, &edit);
+                    canceled.unwrap_or_else(|| self.run_request(&edit, Request::Repay(None))).is_ok()
+                }),
                 Some(CodeStatus::ToppedUp(at)) => edit(at)
                     .is_some_and(|edit| self.run_request(&edit, Request::RefundTopUp(*digest)).is_ok()),
                 Some(CodeStatus::Unused | CodeStatus::Void) | None => {

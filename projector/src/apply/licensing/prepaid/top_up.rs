@@ -13,7 +13,7 @@ use crate::state::subscription::{ChangeDetail, TYPED_CODE_KEPT_MILLIS};
 use crate::vocabulary::CodeKind;
 use events::ids::{BootId, CodeDigest};
 use events::time::Timestamp;
-use events::vocabulary::{LicenseToppedUp, TopUpCodesIssued};
+use events::vocabulary::TopUpCodesIssued;
 
 impl WorkingState {
     /// The index of a code, if it can extend this license.
@@ -107,10 +107,6 @@ impl Step<'_> {
             event.codes,
             if event.same_plan { CodeKind::SamePlanTopUp } else { CodeKind::TopUp },
         )
-    }
-
-    pub(crate) fn license_topped_up(&mut self, event: &LicenseToppedUp) -> Outcome {
-        self.request((&event.license, &event.by, &event.reason), Request::TopUp(event.code))
     }
 
     /// Whether the code was a top-up for the device's license.

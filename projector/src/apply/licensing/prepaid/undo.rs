@@ -14,7 +14,6 @@ use crate::state::subscription::{ChangeDetail, Terms};
 use crate::vocabulary::{LicenseMove, LicenseState};
 use events::ids::LogIndex;
 use events::time::Timestamp;
-use events::vocabulary::LicenseChangeUndone;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +43,7 @@ impl LicenseChange {
         }
     }
 
-    /// Whether this change is undone with a `LicenseChangeUndone` event.
+    /// Whether this change is undone by restoring the terms that it recorded.
     pub(crate) fn has_terms(&self) -> bool {
         self.before.is_some() && self.part().is_some()
     }
@@ -189,12 +188,6 @@ impl WorkingState {
 }
 
 impl Step<'_> {
-    pub(crate) fn license_change_undone(&mut self, event: &LicenseChangeUndone) -> Outcome {
-        self.edit_v1_license((&event.license, &event.by, &event.reason), |step, edit| {
-            step.undo_v1_change(edit, event.change)
-        })
-    }
-
     pub(crate) fn undo_v1_change(&mut self, edit: &LicenseEdit<'_>, change: LogIndex) -> Result<(), Outcome> {
         let reversal = self.state.reversal(edit.at, change)?;
         let undo = LicenseEdit { undoes: Some(change), ..*edit };

@@ -3,20 +3,13 @@
 //! When a pause begins, the license's end time is extended by its full length, so the license cannot expire during the
 //! pause. If the pause ends early, the unused time is subtracted again.
 
-use super::request::Request;
-use crate::apply::outcome::Outcome;
 use crate::apply::step::Step;
 use crate::state::handle::DeviceHandle;
 use crate::state::subscription::ChangeDetail;
 use crate::vocabulary::LicenseMove;
 use events::time::Timestamp;
-use events::vocabulary::LicensePaused;
 
 impl Step<'_> {
-    pub(crate) fn license_paused(&mut self, event: &LicensePaused) -> Outcome {
-        self.request((&event.license, &event.by, &event.reason), Request::Pause(event.until))
-    }
-
     pub(crate) fn end_pause_when_due(&mut self, handle: DeviceHandle) {
         let at = self.state.record(handle).license;
         let Some(edit) = at.and_then(|at| self.state.edit_by_timer(at, "the pause ended")) else { return };

@@ -1,11 +1,12 @@
 //! The arithmetic on a single end date, with which log entries before feature level 14 are replayed. Its results must never
 //! change. At later levels, it only undoes changes that have no ledger entries of their own.
 
+use super::Retired;
 use crate::apply::clones::holder::Terminal;
 use crate::apply::licensing::license_edit::LicenseEdit;
-use crate::apply::licensing::v1::pause::shifted;
-use crate::apply::licensing::v1::request::Request;
-use crate::apply::licensing::v1::undo::Reversal;
+use crate::apply::licensing::prepaid::pause::shifted;
+use crate::apply::licensing::prepaid::request::Request;
+use crate::apply::licensing::prepaid::undo::Reversal;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
@@ -29,13 +30,8 @@ impl Step<'_> {
     pub(super) fn run_on_end_date(&mut self, edit: &LicenseEdit<'_>, request: Request) {
         let license = edit.license;
         match request {
-            Request::Renew(expires) => {
-                self.extend(edit, expires);
-                self.record_move(edit, LicenseMove::Renewed { expires }, None, ChangeDetail::None);
-            }
             Request::TopUp(code) => self.top_up(edit, code),
             Request::RefundTopUp(code) => self.refund_top_up(edit, code),
-            Request::Cancel(ends) => self.cancel(edit, ends, ChangeDetail::None),
             Request::Repay(code) => {
                 let detail = code.map_or(ChangeDetail::Refund, ChangeDetail::ConvertedTo);
                 match license.has_ended() {
@@ -46,11 +42,22 @@ impl Step<'_> {
                 }
                 self.change_subscription(edit.at, |subscription| subscription.is_repaid = true);
             }
-            Request::Pause(until) => {
+        }
+    }
+
+    pub(super) fn run_retired_on_end_date(&mut self, edit: &LicenseEdit<'_>, request: Retired) {
+        let license = edit.license;
+        match request {
+            Retired::Renew(expires) => {
+                self.extend(edit, expires);
+                self.record_move(edit, LicenseMove::Renewed { expires }, None, ChangeDetail::None);
+            }
+            Retired::Cancel(ends) => self.cancel(edit, ends, ChangeDetail::None),
+            Retired::Pause(until) => {
                 self.suspend_until(edit, until);
                 self.shift_end(edit, license.subscription.paused_until.max(self.now), until);
             }
-            Request::Suspend => {
+            Retired::Suspend => {
                 if license.is_paused() {
                     self.cut_pause(edit);
                 } else if license.is_withheld() {
@@ -61,7 +68,7 @@ impl Step<'_> {
                 self.signal_suspension(&edit.id);
                 self.record_move(edit, LicenseMove::Suspended, None, ChangeDetail::None);
             }
-            Request::Resume => {
+            Retired::Resume => {
                 self.activate_license(edit.at);
                 if license.is_paused() {
                     self.record_move(edit, LicenseMove::Resumed, None, ChangeDetail::PauseEnd);

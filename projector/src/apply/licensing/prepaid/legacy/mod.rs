@@ -1,6 +1,7 @@
 //! How earlier feature levels ran the requests of API version 1. The results must never change.
 
 mod end_date;
+mod requests;
 mod translation;
 
 use super::request::Request;
@@ -8,12 +9,13 @@ use super::undo::Reversal;
 pub(crate) use crate::apply::licensing::legacy::infers_plans;
 pub(super) use crate::apply::licensing::legacy::omits_code_history;
 use crate::apply::licensing::license_edit::LicenseEdit;
+use crate::apply::outcome::Outcome;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::features;
 use crate::state::handle::DeviceHandle;
 use crate::state::license::LicenseChange;
-use events::time::Timestamp;
+pub(crate) use requests::Retired;
 pub(crate) use translation::with_ledger_entries;
 
 /// Before feature level 13, licenses had no ledgers. Back-tests keep none at any level, because they invent licenses and
@@ -44,8 +46,12 @@ pub(super) fn undo_change(
 }
 
 /// Before feature level 12, a refund was an immediate cancellation.
-pub(super) fn refund_request(state: &WorkingState, now: Timestamp) -> Option<Request> {
-    (!state.has_level(features::SUBSCRIPTIONS)).then_some(Request::Cancel(now))
+pub(super) fn refund_as_cancellation(
+    step: &mut Step<'_>,
+    edit: &LicenseEdit<'_>,
+) -> Option<Result<(), Outcome>> {
+    (!step.state.has_level(features::SUBSCRIPTIONS))
+        .then(|| step.run_retired(edit, Retired::Cancel(step.now)))
 }
 
 /// Before feature level 12, nothing told a refund from an immediate cancellation, so each of those counts as a refund.

@@ -2,7 +2,7 @@
 
 use super::keeps_no_ledgers;
 use crate::apply::licensing::license_edit::LicenseEdit;
-use crate::apply::licensing::v1::pause::shifted;
+use crate::apply::licensing::prepaid::pause::shifted;
 use crate::apply::step::Step;
 use crate::apply::working_state::WorkingState;
 use crate::state::ledger::{Fact, HoldId, Ledger, RENEWAL_PREFIX};
