@@ -19,6 +19,7 @@ use serde_json::json;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use zeroize::Zeroizing;
 
 const TOKEN_BYTES_MAX: usize = 4096;
 /// Leaves room for a token and a second copy of the entitlements.
@@ -130,6 +131,10 @@ impl Exchange {
     pub(crate) async fn terminal_state(&self) -> Option<TerminalState> {
         let time_limit = AGENT_QUERY_TIMEOUT / 2;
         tokio::time::timeout(time_limit, self.with_agent(time_limit, |agent| agent.state())).await.ok()?.ok()
+    }
+
+    pub(crate) async fn activate(&self, code: Zeroizing<String>) -> Result<TerminalState, ClientError> {
+        self.with_agent(self.time_limit, move |agent| agent.activate(&code)).await
     }
 
     pub(crate) async fn current_proxy(&self) -> Result<Option<ProxySetting>, ClientError> {

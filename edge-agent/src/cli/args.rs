@@ -250,6 +250,9 @@ pub struct ProxyArgs {
     /// The size limit of a playlist, manifest or channel list after decompression, in MiB.
     #[arg(long, value_name = "MIB", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=64))]
     pub max_playlist_mib: u8,
+    /// A TOML file with the texts of the page that a refused browser shows [default: English texts].
+    #[arg(long, value_name = "FILE")]
+    pub texts: Option<PathBuf>,
 }
 
 fn loopback(text: &str) -> Result<SocketAddr, &'static str> {

@@ -4,7 +4,7 @@ use super::args::ProxyArgs;
 use super::exit::{FAILED, Failure, LOCKED, USAGE};
 use super::output::Output;
 use super::site;
-use crate::local_proxy::{LocalProxy, Settings, StartError};
+use crate::local_proxy::{LocalProxy, Settings, StartError, Texts};
 use crate::shell::supervisor::Supervisor;
 use serde_json::json;
 use std::path::Path;
@@ -29,6 +29,7 @@ pub fn run(wanted: &ProxyArgs, config_file: &Path, output: Output) -> Result<(),
         url_file: wanted.url_file.clone(),
         retry_for: wanted.retry_for.map(Duration::from_secs),
         playlist_bytes_max: usize::from(wanted.max_playlist_mib) << 20,
+        texts: Texts::read(wanted.texts.as_deref()).map_err(|why| Failure::new(USAGE, why))?,
     };
     site::block_on(site::until_stopped(async {
         let proxy = LocalProxy::bind(settings).map_err(failure)?;

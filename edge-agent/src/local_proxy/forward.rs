@@ -11,6 +11,7 @@ use super::problem::Problem;
 use super::redirects::Redirects;
 use super::retry::Upstream;
 use super::routes::{Links, Routes};
+use super::screen::{MUSTER_SCREEN, Screen};
 use super::transport_stream;
 use bytes::Bytes;
 use hyper::body::Incoming;
@@ -30,10 +31,11 @@ pub struct Forwarder {
     playlists: Arc<Budget>,
     cookies: SharedCookies,
     redirects: Redirects,
+    screen: Screen,
 }
 
 impl Forwarder {
-    pub fn new(routes: Routes, upstream: Upstream, playlist_bytes_max: usize) -> Self {
+    pub fn new(routes: Routes, upstream: Upstream, screen: Screen, playlist_bytes_max: usize) -> Self {
         let playlists = Arc::new(Budget::new(playlist_bytes_max));
         Forwarder {
             routes: Arc::new(routes),
@@ -41,6 +43,7 @@ impl Forwarder {
             playlists,
             cookies: SharedCookies::default(),
             redirects: Redirects::default(),
+            screen,
         }
     }
 
@@ -53,10 +56,16 @@ impl Forwarder {
     ) -> Response<Body> {
         let (origin, uri) = (request.headers().get(ORIGIN).cloned(), request.uri().clone());
         let is_browser = request.headers().contains_key("sec-fetch-mode");
+        // Scripts cannot set this header.
+        let loads_page = text(request.headers(), "sec-fetch-mode") == Some("navigate");
+        let method = request.method().clone();
         let mut response = self.forward(request, links, slot).await.unwrap_or_else(|problem| {
             tracing::warn!("a request failed: {problem}");
             problem.into_response()
         });
+        if loads_page {
+            response = Box::pin(self.screen.in_place_of(response, &method)).await;
+        }
         *response.version_mut() = Version::HTTP_11;
         headers::for_player(response.headers_mut(), links);
         self.cookies.take_from_response(response.headers_mut(), links, is_browser);
@@ -81,6 +90,9 @@ impl Forwarder {
             let mut response = Response::default();
             (*response.status_mut(), *response.headers_mut()) = (StatusCode::NO_CONTENT, allowed);
             return Ok(response);
+        }
+        if request.headers().contains_key(MUSTER_SCREEN) {
+            return Box::pin(self.screen.answer(request)).await;
         }
         let upgrade = headers::is_websocket(request.headers()).then(|| hyper::upgrade::on(&mut request));
         let player_accepts_gzip = headers::accepts_gzip(request.headers());

@@ -6,6 +6,7 @@
 //!   (admission)    │              (resume)        ├─ tokens.rs ◀── renewal.rs
 //!                  ├─ playlist/                   └─ throttle.rs
 //!                  ├─ transport_stream.rs
+//!                  ├─ screen.rs (refusals in a browser)
 //!                  └─ headers.rs, cookies.rs, redirects.rs
 //! ```
 //!
@@ -29,6 +30,8 @@ mod redirects;
 mod renewal;
 mod retry;
 mod routes;
+mod screen;
+mod screen_texts;
 mod server;
 mod throttle;
 mod tokens;
@@ -36,12 +39,14 @@ mod transport_stream;
 mod url_file;
 
 pub use origins::{Origin, WildcardOrigin};
+pub use screen_texts::Texts;
 
 use crate::access::{AccessError, Exchange, TokenFile, keep_fresh};
 use forward::Forwarder;
 use renewal::Requests;
 use retry::Upstream;
 use routes::Routes;
+use screen::Screen;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
@@ -64,6 +69,7 @@ pub struct Settings {
     /// How long a request is retried. Without it, the failures of an origin are left to the player.
     pub retry_for: Option<Duration>,
     pub playlist_bytes_max: usize,
+    pub texts: Texts,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -89,7 +95,7 @@ pub struct LocalProxy {
 impl LocalProxy {
     /// Listens, and writes the URL file. Neither the agent nor the site has to be reachable.
     pub fn bind(settings: Settings) -> Result<Self, StartError> {
-        let Settings { exchange, origins, wildcards, listen, url_file, retry_for, playlist_bytes_max } =
+        let Settings { exchange, origins, wildcards, listen, url_file, retry_for, playlist_bytes_max, texts } =
             settings;
         let token_path = url_file.as_ref().map(|path| path.with_added_extension("token"));
         let token_file = TokenFile::new(exchange.clone(), token_path)?;
@@ -100,8 +106,9 @@ impl LocalProxy {
             .map_err(|source| StartError::Listen { address: listen, source })?;
         url_file.publish(address)?;
         let tokens = Arc::new(Tokens::default());
-        let forwarder =
-            Arc::new(Forwarder::new(routes, Upstream::new(exchange, tokens, retry_for), playlist_bytes_max));
+        let screen = Screen::new(exchange.clone(), texts);
+        let upstream = Upstream::new(exchange, tokens, retry_for);
+        let forwarder = Arc::new(Forwarder::new(routes, upstream, screen, playlist_bytes_max));
         Ok(LocalProxy { url_file, listener, address, forwarder, token_file })
     }
 

@@ -90,7 +90,7 @@ fn read_stored(store: &File) -> Option<(String, u16)> {
     is_valid.then_some((secret.to_owned(), port.parse().ok()?))
 }
 
-fn new_secret() -> String {
+pub fn new_secret() -> String {
     let mut bytes = [0; SECRET_BYTES];
     Entropy.fill_bytes(&mut bytes);
     HEXLOWER.encode(&bytes)

@@ -3,6 +3,7 @@
 mod browsers;
 mod forwarding;
 mod rig;
+mod screen;
 mod sessions;
 mod transport_streams;
 
