@@ -5,6 +5,7 @@ use percent_encoding::percent_decode;
 use serde::Deserialize;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 
 const CHANNEL: &str = "{channel}";
 
@@ -56,6 +57,10 @@ impl<'a> NormalizedPath<'a> {
         NormalizedPath::of_path(uri.split(|byte| matches!(byte, b'?' | b'#')).next().unwrap_or_default())
     }
 
+    pub(crate) fn ends_with(&self, suffix: &str) -> bool {
+        self.0[self.0.len().saturating_sub(suffix.len())..].eq_ignore_ascii_case(suffix.as_bytes())
+    }
+
     fn of_path(path: &'a [u8]) -> Self {
         let is_plain = |pair: &[u8]| !matches!(pair, [_, b'%' | b';' | b'\\'] | [b'/', b'/' | b'.']);
         if let [b'/', rest @ ..] = path
@@ -67,6 +72,13 @@ impl<'a> NormalizedPath<'a> {
         let segments = decoded.split(|byte| matches!(byte, b'/' | b'\\'));
         let without_parameters = segments.flat_map(|segment| segment.split(|byte| *byte == b';').take(1));
         NormalizedPath(resolved(without_parameters).into())
+    }
+}
+
+/// Without regard to case.
+impl Hash for NormalizedPath<'_> {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        hasher.write(&self.0.to_ascii_lowercase());
     }
 }
 

@@ -6,6 +6,7 @@ use super::confinement::Confinement;
 use super::network::Network;
 use super::network_usage::NetworkUsage;
 use super::rotation::{KeyOrigin, Rotation};
+use super::segments::Segments;
 use super::token::SessionId;
 use crate::config::SessionLimit;
 use smallvec::SmallVec;
@@ -48,6 +49,8 @@ pub(super) struct RareActivity {
     restart_began: u32,
     /// For a device with a hardware key: the first and the last report window of its current violations.
     pub violating: Option<(u32, u32)>,
+    /// Empty until a segment is fetched from another address than the renewing one.
+    pub segments: Segments,
 }
 
 #[derive(Clone, Copy)]
@@ -111,7 +114,7 @@ impl Activity {
     pub(super) fn discard_exposed_evidence(&mut self) {
         if std::mem::take(&mut self.was_exposed) || self.sessions.iter().any(|session| session.is_exposed) {
             (self.violations, self.networks) = Default::default();
-            self.rare.iter_mut().for_each(|rare| rare.violating = None);
+            self.rare.iter_mut().for_each(|rare| (rare.violating, rare.segments) = Default::default());
         }
     }
 

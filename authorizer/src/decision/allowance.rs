@@ -18,6 +18,8 @@ pub struct Target<'a> {
     pub uris: [Option<&'a [u8]>; 2],
     /// The request was or will be charged by another check.
     pub is_recheck: bool,
+    /// It asks for a range that does not begin with the first byte.
+    pub is_later_part: bool,
 }
 
 #[derive(Default)]

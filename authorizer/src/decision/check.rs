@@ -3,11 +3,12 @@
 use super::activity::{Activity, Session};
 use super::allowance::Target;
 use super::devices::Licensed;
-use super::network::Network;
+use super::network::{Network, home_address};
 use super::refusal::Refusal;
+use super::segments::{Fetch, is_segment};
 use super::token::{Claims, ParsedToken, SessionId};
 use super::{Authorizer, seconds};
-use crate::config::{Config, Mode};
+use crate::config::{Config, Mode, NormalizedPath};
 use events::ids::{AppName, DeviceId};
 use events::time::Timestamp;
 use nodes_api::AuthorizedPlan;
@@ -115,6 +116,7 @@ impl Authorizer {
         // This comes first, so that a copied token uses up none of the owner's limits.
         let counts_network = !device.is_confined
             || activity.confinement.get_or_insert_default().check(&claims, fingerprint, network, now)?;
+        self.count_segment(activity, target, (&claims, client), (device.is_confined, counts_network), now)?;
         let is_proved = device.is_confined || claims.covers(network);
         activity.first_network = first.or(activity.first_network);
         self.admit(&config, activity, session, standing.min_lease, device.owner_lease)?;
@@ -134,6 +136,35 @@ impl Authorizer {
             is_proved,
             counts_network,
         })
+    }
+
+    /// Counts the address of a request for a media segment, if `counts`. A confined device's segment has only two seats.
+    fn count_segment(
+        &self,
+        activity: &mut Activity,
+        target: Target<'_>,
+        (claims, client): (&Claims, IpAddr),
+        (is_confined, counts): (bool, bool),
+        now: Timestamp,
+    ) -> Result<(), Refusal> {
+        let Some(renewer) = claims.addr.filter(|_| !target.is_later_part) else { return Ok(()) };
+        let client = home_address(client);
+        if client == renewer && activity.rare.as_ref().is_none_or(|rare| rare.segments.is_empty()) {
+            return Ok(());
+        }
+        let address = self.hasher.hash_one(client);
+        let fetch = Fetch { address, is_renewer: client == renewer, issued: claims.iat };
+        for path in target.uris.into_iter().flatten().map(NormalizedPath::of).filter(is_segment) {
+            let (segments, name) =
+                (&mut activity.rare.get_or_insert_default().segments, self.hasher.hash_one(path));
+            if is_confined {
+                segments.seat(name, fetch, seconds(now))?;
+            }
+            if counts {
+                segments.count(name, address, seconds(now));
+            }
+        }
+        Ok(())
     }
 
     /// Whether the token names one of the cluster's keys. This tells it from the service's own credentials, and verifies nothing.

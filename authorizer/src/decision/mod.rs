@@ -21,6 +21,7 @@ mod refusal;
 mod renewals;
 mod report;
 mod rotation;
+mod segments;
 mod session;
 mod streams;
 mod token;

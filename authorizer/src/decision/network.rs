@@ -59,6 +59,14 @@ impl Network {
     }
 }
 
+/// What the devices of one home share: an IPv4 address, or the first address of a /64.
+pub(super) fn home_address(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address @ IpAddr::V4(_) => address,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -74,6 +74,8 @@ impl Authorizer {
                 let open_ended_since = now.saturating_sub(reports * window_seconds);
                 let networks =
                     activity.networks.above(config.limits.networks.per_device, since, open_ended_since);
+                let networks =
+                    networks.max(activity.rare.as_mut().and_then(|it| it.segments.take_crowd(now)));
                 Self::collect_violations(*id, activity, networks, &mut violations);
                 if violations.len() > before
                     && device.hardware_key.is_some()

@@ -6,7 +6,7 @@ use super::attempts::{AttemptKey, Scope};
 use super::check::{app_number, enforce};
 use super::devices::Licensed;
 use super::keys::KeySet;
-use super::network::Network;
+use super::network::{Network, home_address};
 use super::nonce::Nonce;
 use super::refusal::Refusal;
 use super::rotation::KeyOrigin;
@@ -283,6 +283,7 @@ impl Authorizer {
             kset: Some(key_set),
             as_of,
             nets: nets.unwrap_or_else(|| vec![network.address()]),
+            addr: Some(home_address(pending.client)),
             early: pending.nonce.is_early,
             first: None,
         };

@@ -40,11 +40,13 @@ pub struct StreamRequest<'a> {
     pub path: Option<&'a str>,
     /// It continues a stream that has ended. It replaces no other, or the streams of a device would replace each other forever.
     pub is_resumed: bool,
+    /// See [`Target::is_later_part`].
+    pub is_later_part: bool,
 }
 
 impl From<StreamKind> for StreamRequest<'_> {
     fn from(kind: StreamKind) -> Self {
-        StreamRequest { kind, path: None, is_resumed: false }
+        StreamRequest { kind, path: None, is_resumed: false, is_later_part: false }
     }
 }
 
@@ -143,7 +145,11 @@ impl Authorizer {
     ) -> Result<(Allowed, Arc<Stream>), Refusal> {
         // Read first, so that a revocation during the check ends the stream.
         let key_revocations = self.key_revocations.load(Ordering::Acquire);
-        let target = Target { uris: [request.path.map(str::as_bytes), None], is_recheck: false };
+        let target = Target {
+            uris: [request.path.map(str::as_bytes), None],
+            is_recheck: false,
+            is_later_part: request.is_later_part,
+        };
         let kind = request.kind;
         let Checked { allowed, licensed, session, is_proved, counts_network } =
             self.check_token(target, access_token, None, client, now)?;

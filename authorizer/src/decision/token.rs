@@ -63,6 +63,9 @@ pub(super) struct Claims {
     /// The networks from which the session has proved the device key. Versions before 0.4.0 omit them.
     #[serde(default)]
     pub nets: Vec<IpAddr>,
+    /// The IPv4 address or the /64 from which this token was requested. Versions before 0.6.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addr: Option<IpAddr>,
     /// The player of a confined device requested this token before the previous one was due for renewal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub early: bool,

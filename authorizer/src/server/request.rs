@@ -3,7 +3,7 @@
 
 use crate::decision::{Refusal, Target};
 use hyper::HeaderMap;
-use hyper::header::{AUTHORIZATION, COOKIE, HeaderName, HeaderValue};
+use hyper::header::{AUTHORIZATION, COOKIE, HeaderName, HeaderValue, RANGE};
 use ipnet::IpNet;
 use percent_encoding::percent_decode;
 use std::borrow::Cow;
@@ -42,7 +42,12 @@ pub(super) fn target<'a>(headers: &'a HeaderMap, query: Option<&str>) -> Target<
     // A proxy that does not replace a client's header appends its own.
     let uris =
         ORIGINAL_URI.map(|name| headers.get_all(name).into_iter().next_back().map(HeaderValue::as_bytes));
-    Target { uris, is_recheck: query == Some("recheck") }
+    Target { uris, is_recheck: query == Some("recheck"), is_later_part: is_later_part(headers) }
+}
+
+pub(super) fn is_later_part(headers: &HeaderMap) -> bool {
+    let start = || headers.get(RANGE)?.to_str().ok()?.strip_prefix("bytes=")?.split_once('-')?.0.parse().ok();
+    start().is_some_and(|start: u64| start > 0)
 }
 
 /// The `Cookie` header for the service, which does not get the token.

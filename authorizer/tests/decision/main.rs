@@ -10,6 +10,7 @@ mod key_rotation;
 mod limits;
 mod paths;
 mod reports;
+mod segments;
 mod sessions;
 mod settings;
 mod shadow;

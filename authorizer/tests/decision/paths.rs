@@ -34,7 +34,7 @@ impl Client {
     }
 
     fn get(&self, uri: &str) -> Result<(), Refusal> {
-        self.check(Target { uris: [Some(uri.as_bytes()), None], is_recheck: false })
+        self.check(Target { uris: [Some(uri.as_bytes()), None], ..Target::default() })
     }
 
     fn served(&self, uri: &str, requests: usize) -> usize {
@@ -88,9 +88,12 @@ fn no_spelling_of_a_path_evades_its_limit() {
     assert!(
         [[harmless, limited], [limited, harmless]]
             .iter()
-            .all(|uris| client.check(Target { uris: *uris, is_recheck: false }).is_err())
+            .all(|uris| client.check(Target { uris: *uris, ..Target::default() }).is_err())
     );
-    assert_eq!(client.check(Target { uris: [limited, None], is_recheck: true }), Ok(()));
+    assert_eq!(
+        client.check(Target { uris: [limited, None], is_recheck: true, is_later_part: false }),
+        Ok(())
+    );
 }
 
 #[test]
@@ -116,7 +119,7 @@ fn report_mode_serves_everything_and_released_settings_limit_nothing() {
         assert_eq!(client.served("/api/search/", 20), 20);
         assert!((0..150).all(|channel| client.plays(channel)));
         assert_eq!(client.violations(), expected);
-        let target = Target { uris: [Some(b"/api/search"), None], is_recheck: false };
+        let target = Target { uris: [Some(b"/api/search"), None], ..Target::default() };
         let allowed =
             client.authorizer.check_target(target, Some(&client.token), None, HOME, client.world.now());
         assert_eq!(allowed.unwrap().overruled.is_some(), !expected.is_empty());

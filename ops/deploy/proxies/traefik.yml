@@ -43,14 +43,14 @@ http:
     muster:
       forwardAuth:
         address: http://127.0.0.1:7600/check?cookies
-        authRequestHeaders: [Muster-Token, Authorization, Cookie]
+        authRequestHeaders: [Muster-Token, Authorization, Cookie, Range]
         authResponseHeadersRegex: (?i)^(Muster[^a-z0-9]|Cookie$)
         trustForwardHeader: false
         maxResponseBodySize: 4096
     muster-sports:
       forwardAuth:
         address: http://127.0.0.1:7600/check/sports?cookies
-        authRequestHeaders: [Muster-Token, Authorization, Cookie]
+        authRequestHeaders: [Muster-Token, Authorization, Cookie, Range]
         authResponseHeadersRegex: (?i)^(Muster[^a-z0-9]|Cookie$)
         trustForwardHeader: false
         maxResponseBodySize: 4096

@@ -4,7 +4,7 @@ use super::{REVIEW_EVERY, headers};
 use crate::config::AuthorizerMode;
 use crate::decision::{Allowed, Authorizer, Refusal, Stream, StreamKind, StreamRequest};
 use crate::server::Shared;
-use crate::server::request::{access_token, client_address, required_entitlements};
+use crate::server::request::{access_token, client_address, is_later_part, required_entitlements};
 use hyper::{HeaderMap, Request};
 use prometheus_client::metrics::gauge::Gauge;
 use std::net::IpAddr;
@@ -55,6 +55,7 @@ pub(super) fn admit<B>(
         kind,
         path: Some(request.uri().path()),
         is_resumed: headers.contains_key(headers::RESUME),
+        is_later_part: is_later_part(headers),
     };
     // Responses that do not count must not let a few devices fill the relay.
     let is_crowded = metrics.open_streams.get() > i64::from(config.relay.max_streams) * 9 / 10;
