@@ -1,4 +1,4 @@
-//! The page that a browser gets in place of a refusal. It shows the reason and the way back, and takes a code.
+//! The page that a browser gets in place of a refusal. It shows the reason and the next step, and accepts a code.
 
 use super::body::{self, Body, Upload};
 use super::headers::text;
