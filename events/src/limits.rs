@@ -67,6 +67,8 @@ pub const UPDATE_PHASES_MAX: usize = 8;
 pub const CODES_PER_EVENT_MAX: usize = 4096;
 /// Codes of one `muster code issue`.
 pub const CODES_PER_ISSUE_MAX: usize = 100_000;
+/// 25 years: one credit, and what a reseller without a quota sells. A month in milliseconds, sent by mistake, exceeds it.
+pub const TERM_SECONDS_MAX: u64 = 25 * 366 * 86_400;
 /// The label or reference of a unit, a code or a license, in characters.
 pub const NAMING_CHARS_MAX: usize = 64;
 /// The longest grace period of a plan.

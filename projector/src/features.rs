@@ -162,7 +162,8 @@ pub const TOKEN_SUSPENSIONS: u16 = 16;
 pub const REWRAP_INDEX: u16 = 16;
 /// While the leader distrusts a long jump of its clock, leases and purchases allow for both times.
 pub const DOUBTED_JUMPS: u16 = 16;
-/// The state lists what was erased, and an erasure covers the reasons for codes, cases, exemptions and pending writes.
+/// The state lists what was erased. An erasure covers former licenses, and the reasons for codes, cases, exemptions and
+/// pending writes.
 pub const LISTED_ERASURES: u16 = 16;
 /// A restore repeats security changes in batches, and defers those whose subject it has lost.
 pub const REPEATED_CHANGES: u16 = 16;

@@ -69,7 +69,8 @@ pub struct DeviceRetired {
 /// It has no reason, because a reason might name the customer.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct CustomerErased {
-    /// Licenses, and codes that have created none.
+    /// Licenses, and codes that have created none. Since feature level 16, also the ID of the customer's time with a license
+    /// that has gone to another one.
     pub licenses: Vec<LicenseId>,
     /// Devices besides those of the licenses.
     pub devices: Vec<DeviceId>,

@@ -176,6 +176,20 @@ async fn a_shop_lifts_only_its_own_holds_through_any_route() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_list_resumes_the_present_pause_and_keeps_a_later_one() {
+    let shop = Shop::open().await;
+    shop.v2("holds", json!({ "name": "pause", "starts": shop.day(50), "until": shop.day(60) })).await;
+    let list =
+        |action, ends| json!({ "changes": [{ "license": shop.license, "action": action, "ends": ends }] });
+    shop.done("/v1/license-changes", list("pause", Some(shop.day(9)))).await;
+    shop.done("/v1/license-changes", list("resume", None)).await;
+
+    let license = shop.pay_until(500).await;
+    assert_eq!(license["term"]["status"], "active");
+    assert!(license["holds"].as_array().unwrap().iter().any(|it| it["status"] == "scheduled"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stale_condition_is_honored() {
     let shop = Shop::open().await;
     shop.define("sports", &["football"]).await;

@@ -74,6 +74,7 @@ mod sorted_set;
 pub(crate) mod source;
 mod sparse_list;
 pub(crate) mod subscription;
+pub(crate) mod tenure;
 pub(crate) mod timers;
 pub(crate) mod update;
 pub(crate) mod usage;
@@ -234,6 +235,8 @@ pub(crate) struct Additions {
     pub erasures: erasures::Erasures,
     #[serde(with = "Since::<16>")]
     pub repeats: restore::Repeats,
+    #[serde(with = "Since::<16>")]
+    pub tenures: tenure::Tenures,
 }
 
 impl State {

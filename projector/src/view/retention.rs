@@ -30,6 +30,12 @@ pub struct ExpiryPreview {
 pub struct CustomerRecords {
     /// Licenses, and codes that have created none.
     pub licenses: BTreeSet<LicenseId>,
+    /// Licenses that have gone to another customer, who keeps their name and their own references.
+    #[serde(default)]
+    pub former_licenses: BTreeSet<LicenseId>,
+    /// How an erasure names the customer's time with each of those.
+    #[serde(skip)]
+    pub tenures: BTreeSet<LicenseId>,
     /// The devices that the name identifies directly.
     pub devices: BTreeSet<DeviceId>,
     /// The devices that have or had one of the licenses.
@@ -99,17 +105,42 @@ impl Projector {
         let mut references = BTreeSet::from_iter(codes.iter().filter_map(|at| state.references.get(*at)));
         references
             .retain(|it| index.references.find(&state.references, it, 0).any(|at| !codes.contains(&at)));
+        let mut customers = BTreeSet::from_iter(numbers.clone().map(customer));
+        let mut digests = BTreeSet::from_iter(numbers.clone().filter_map(|at| state.customer_of(at)));
+        let named = self.customer_key().map(|key| key.digest(name));
+        let tenures = &state.additions.tenures;
+        if tenures.values().any(|it| Some(it.customer) == named) && digests.insert(named?) {
+            customers.insert(Some(name.to_ascii_lowercase()));
+        }
+        let tenures = tenures.iter().filter(|(_, it)| digests.contains(&it.customer));
+        let former = tenures.clone().map(|(_, it)| it.license);
         let records = CustomerRecords {
+            former_licenses: &former
+                .clone()
+                .filter_map(|at| state.id_of_license(at))
+                .collect::<BTreeSet<_>>()
+                - &licenses,
+            tenures: tenures.map(|(id, _)| *id).collect(),
             paid_licenses: numbers
                 .clone()
                 .filter(|at| state.licenses.get(*at).is_some_and(|it| !it.has_ended()))
                 .count(),
             shared_references: references.into_iter().map(str::to_owned).collect(),
-            licensed_devices: numbers.clone().flat_map(|at| state.devices_of_license(at)).collect(),
+            licensed_devices: numbers.chain(former).flat_map(|at| state.devices_of_license(at)).collect(),
             devices: handles.iter().map(|handle| state.device_at(*handle)).collect(),
             licenses: licenses.clone(),
         };
-        (BTreeSet::from_iter(numbers.map(customer)).len() <= 1).then_some(records)
+        (customers.len() <= 1).then_some(records)
+    }
+
+    /// The license of a tenure, if the tenure's customer still has it in an earlier state of this log.
+    #[must_use]
+    pub fn license_during(&self, tenure: &LicenseId, earlier: &Projector) -> Option<LicenseId> {
+        let tenure = self.state.additions.tenures.get(tenure)?;
+        let license = self.state.id_of_license(tenure.license)?;
+        let customer =
+            earlier.state.additions.billing.customers.get(earlier.state.license_by_id(&license)?)?;
+        (self.customer_key()?.digest(customer) == tenure.customer).then_some(license)
     }
 
     /// What an erasure has made of this reference.
@@ -128,10 +159,11 @@ impl Projector {
         };
         let has_no_customer = |at| state.additions.billing.customers.get(at).is_none();
         match event {
-            Event::LedgerChanged(event) if let Some(at) = erased(&event.license) => {
+            Event::LedgerChanged(event) if let Some(at) = state.license_by_id(&event.license) => {
                 let plain = event.change.clone();
                 state.conceal_reference(at, &mut event.change);
-                if has_no_customer(at) && event.change != plain {
+                let is_present_customers = erased(&event.license).is_some() && !has_no_customer(at);
+                if event.change != plain && !is_present_customers {
                     event.reason.clear();
                 }
             }

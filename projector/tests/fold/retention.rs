@@ -58,7 +58,8 @@ pub(crate) fn retirement(device: DeviceId, detach_license: bool) -> DeviceRetire
 
 pub(crate) fn erasure(world: &World, name: &str) -> CustomerErased {
     let found = world.fold.customer_records(name).unwrap();
-    let (licenses, devices) = (Vec::from_iter(found.licenses), Vec::from_iter(found.devices));
+    let (licenses, devices) =
+        (Vec::from_iter(&found.licenses | &found.tenures), Vec::from_iter(found.devices));
     CustomerErased { licenses, devices, key: ReferenceKey([3; 32]), by: "kim".into() }
 }
 
@@ -237,6 +238,41 @@ fn an_erasure_covers_the_name_on_a_license_that_has_gone_to_another_customer() {
     world.fold.conceal_events(sold_at, &mut events);
     assert_eq!(events, [set(LICENSE, "(erased)").into(), set(LICENSE, "other").into()]);
     assert!(details(&world).device == Some(terminal.id));
+}
+
+#[test]
+fn a_former_customer_is_erased_from_a_license_whose_buyer_keeps_name_references_and_service() {
+    let (mut world, terminal) = subscriber();
+    let set = |customer: &str| CustomerSet { license: LICENSE, customer: customer.into(), by: "kim".into() };
+    world.accept(CustomerKeySet { key: crate::rule_facts::KEY });
+    world.accept(set("PRIVATE"));
+    let payment = LedgerChanged { reason: "PRIVATE paid".into(), ..credit("PRIVATE-invoice", 30) };
+    world.accept(payment.clone());
+    let (paid_at, before_handover) = (world.applied(), world.fold.clone());
+    world.accept(set("buyer"));
+    world.accept(credit("buyers-invoice", 10));
+    let (ends, before_erasure) = (details(&world).term.ends, world.fold.clone());
+    let erasure = erasure(&world, "private");
+    let returned = erasure.licenses.iter().map(|it| world.fold.license_during(it, &before_handover));
+    assert_eq!(Vec::from_iter(returned), [Some(LICENSE)], "a rollback erases the license that it hands back");
+    world.accept(erasure);
+
+    assert!(!state_has(&world, "PRIVATE") && !state_has(&world, "sub-1"));
+    assert!(state_has(&world, "buyers-invoice") && may_play(&world, &terminal));
+    assert_eq!(details(&world).customer.as_deref(), Some("buyer"));
+    assert_eq!(world.fold.customer_records("PRIVATE"), Some(Default::default()));
+    for past in [before_handover, before_erasure] {
+        let shown = world.fold.shown_state(&past).to_snapshot();
+        assert!(!shown.windows(7).any(|bytes| bytes == b"PRIVATE"));
+    }
+    let mut logged = [payment.clone().into()];
+    world.fold.conceal_events(paid_at, &mut logged);
+    let mut late = Event::from(payment);
+    world.fold.conceal_erased(&mut late);
+    assert!(!format!("{logged:?} {late:?}").contains("PRIVATE"));
+    assert_eq!((world.tell(late), details(&world).term.ends), (Outcome::Duplicate, ends));
+    world.accept(credit("next-invoice", 10));
+    assert!(state_has(&world, "next-invoice"));
 }
 
 #[test]

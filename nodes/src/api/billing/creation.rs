@@ -52,7 +52,6 @@ pub(in crate::api) async fn import_licenses(
             return Err(Refused::malformed("expected one of `paid_until`, `endless` and `unpaid`"));
         }
         let enabled = row.enabled;
-        let row = ImportedLicense { reference: spelled_as_known(&state, &row), ..row };
         let event = creation(&state, row, body.reseller.as_deref(), signature.clone())?;
         state.read(|projector| {
             ImportRow::new(projector, projector.continued_import(event)).plan(&actor, enabled)
@@ -75,7 +74,7 @@ pub(in crate::api) async fn import_licenses(
     commit_list(&state, key, rows.into_iter().map(|it| Ok(it?.row)).collect(), body.validate_only).await
 }
 
-/// A spreadsheet or another export may change the case of a customer's reference.
+/// A spreadsheet, another export or a shop may change the case of a customer's reference.
 fn spelled_as_known(state: &ApiState, row: &ImportedLicense) -> Option<String> {
     let reference = row.reference.as_deref()?.trim();
     let known = state.read(|projector| {
@@ -110,8 +109,8 @@ fn creation(
 ) -> Result<LicenseCreated, Refused> {
     let reseller = reseller.or(state.reseller()).unwrap_or(DEFAULT_RESELLER);
     state.require_own_name(reseller)?;
+    let reference = spelled_as_known(state, &row).map(|text| required("reference", text)).transpose()?;
     let customer = required("customer", row.customer)?;
-    let reference = row.reference.map(|text| required("reference", text)).transpose()?;
     let device = row.device.map(|device| device_named(state, &device)).transpose()?;
     let license = match (&reference, device) {
         (Some(reference), _) => license_with_reference(state, reference, reseller)?,

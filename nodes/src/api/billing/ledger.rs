@@ -10,6 +10,7 @@ use crate::api::http::refusal::{ApiResult, Refused};
 use crate::api::licensing::codes;
 use crate::api::writes::write::author_and_reason;
 use events::ids::LicenseId;
+use events::limits::TERM_SECONDS_MAX;
 use events::time::Timestamp;
 use events::vocabulary::LedgerChanged;
 use events::vocabulary::billing::{End, HoldName, LedgerChange, ServicePeriod};
@@ -19,9 +20,6 @@ use nodes_api::billing::{
 };
 use nodes_api::{ROWS_MAX, SwitchLicense, UndoLicenseChange, UseCode};
 use projector::{Decline, Projector, features};
-
-/// A month in milliseconds, sent by mistake, exceeds this.
-const CREDIT_SECONDS_MAX: u64 = 25 * 366 * 86_400;
 
 pub(in crate::api) async fn record_payment(
     target: Target,
@@ -197,11 +195,11 @@ fn payment(row: PaymentRow) -> Result<LedgerChange, Refused> {
             Ok(LedgerChange::PayPeriod { reference, starts: row.starts, until: end(row.starts, row.until)? })
         }
         (None, false, Some(_)) if row.starts.is_some() => Err(Refused::malformed("credit has no `starts`")),
-        (None, false, Some(seconds @ 1..=CREDIT_SECONDS_MAX)) => {
+        (None, false, Some(seconds @ 1..=TERM_SECONDS_MAX)) => {
             Ok(LedgerChange::AddCredit { reference, seconds })
         }
         (None, false, Some(seconds)) => Err(Refused::malformed(format!(
-            "`credit_seconds` is {seconds}, expected 1 to {CREDIT_SECONDS_MAX} (25 years)"
+            "`credit_seconds` is {seconds}, expected 1 to {TERM_SECONDS_MAX} (25 years)"
         ))),
         _ => Err(Refused::malformed("expected exactly one of `until`, `endless` and `credit_seconds`")),
     }

@@ -51,7 +51,7 @@ pub(in crate::api) async fn erase(
             "look it up with `muster find`, and erase each license by its ID",
         )
     })?;
-    let count = records.licenses.len() + records.devices.len();
+    let count = records.licenses.len() + records.tenures.len() + records.devices.len();
     // A retry no longer finds the name.
     let is_retry =
         key.as_ref().is_some_and(|key| state.read(|projector| projector.request(&key.key).is_some()));
@@ -72,8 +72,10 @@ pub(in crate::api) async fn erase(
     }
     let mut random = [0; 32];
     state.deps.entropy.fill(&mut random);
-    let (licenses, devices) =
-        (records.licenses.iter().copied().collect(), records.devices.iter().copied().collect());
+    let (licenses, devices) = (
+        records.licenses.union(&records.tenures).copied().collect(),
+        records.devices.iter().copied().collect(),
+    );
     let done =
         commit(&state, key, CustomerErased { licenses, devices, key: ReferenceKey(random), by }.into())
             .await?;

@@ -208,7 +208,7 @@ impl Refused {
                 "compare it with `muster license statement …`; after the paid time, record credit, and after a refund, use a new reference"
             }
             Decline::OutsideCatalog => {
-                "give it an end, and at most the entitlements and the lease of its plan in `muster plan list`"
+                "give it an end within 25 years, and at most the entitlements and the lease of its plan in `muster plan list`"
             }
             Decline::CustomerConflict => "give each subscription its own reference",
             Decline::QuotaExceeded => {

@@ -87,9 +87,10 @@ impl List<'_> {
                 LedgerChange::PlaceHold { name, reference: None, starts: None, until: End::Never }
             }
             (LicenseAction::Resume, None) => {
-                let name = self.hold.unwrap_or_else(|| self.resumed_hold(&license));
+                let (name, reference) =
+                    self.hold.map_or_else(|| self.resumed_hold(&license), |it| (it, None));
                 require_liftable(self.state, &license, name)?;
-                LedgerChange::LiftHold { name: Some(name), reference: None }
+                LedgerChange::LiftHold { name: Some(name), reference }
             }
             (LicenseAction::ChangePlan, None) => {
                 let (name, entitlements) =
@@ -104,12 +105,17 @@ impl List<'_> {
         Ok(LedgerChanged { license, change, actor: self.actor.clone(), by, reason }.into())
     }
 
-    /// The hold that `suspend` has placed, at any feature level.
-    fn resumed_hold(&self, license: &LicenseId) -> HoldName {
+    /// The hold that `suspend` has placed, at any feature level, or else the present pause with its reference.
+    fn resumed_hold(&self, license: &LicenseId) -> (HoldName, Option<String>) {
         let details = self.state.read(|projector| projector.license_details(license));
         let holds = details.map(|it| it.holds).unwrap_or_default();
         let is_open = |name: &HoldName| holds.iter().any(|it| it.name == name.as_str() && it.is_open());
-        [HoldName::Unpaid, HoldName::Suspension].into_iter().find(is_open).unwrap_or(HoldName::Unpaid)
+        let suspension = [HoldName::Unpaid, HoldName::Suspension].into_iter().find(is_open);
+        let pause = holds.iter().find(|it| it.name == HoldName::Pause.as_str() && it.status == "active");
+        match (suspension, pause) {
+            (None, Some(pause)) => (HoldName::Pause, pause.reference.clone()),
+            _ => (suspension.unwrap_or(HoldName::Unpaid), None),
+        }
     }
 
     /// A reference that was refunded or lifted has no effect again, so only one that is still in effect is repeated.

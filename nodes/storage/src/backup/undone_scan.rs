@@ -71,6 +71,9 @@ impl UndoneScan {
             Event::CustomerErased(erasure) => &erasure.licenses[..],
             _ => &[],
         });
+        let mut handed_back = Vec::from_iter(
+            erased.clone().filter_map(|it| self.state.license_during(it, &self.at_recovery_point)),
+        );
         let mut customers =
             BTreeSet::from_iter(erased.filter_map(|it| self.state.license_details(it)?.customer));
         let applied = self.state.apply(index, payload)?;
@@ -111,6 +114,7 @@ impl UndoneScan {
                 (Event::CustomerErased(erasure), Outcome::Accepted) => {
                     let former =
                         std::mem::take(&mut customers).into_iter().flat_map(|it| self.former_licenses(&it));
+                    let former = former.chain(std::mem::take(&mut handed_back));
                     let licenses = BTreeSet::from_iter(erasure.licenses.iter().copied().chain(former));
                     let ids = licenses.iter().map(ToString::to_string);
                     let ids = ids.chain(erasure.devices.iter().map(ToString::to_string));

@@ -67,7 +67,7 @@ fn files_text(erasure: &CustomerErasure, retention: &RetentionStatus) -> String 
 }
 
 fn records_text(records: &CustomerRecords) -> String {
-    let licenses = records.licenses.iter().map(ToString::to_string);
+    let licenses = records.licenses.union(&records.former_licenses).map(ToString::to_string);
     let devices = records.devices.union(&records.licensed_devices).map(ToString::to_string);
     let warnings = erasure_warnings(records).into_iter().map(|warning| format!("\nwarning: {warning}"));
     format!(

@@ -110,7 +110,9 @@ impl WorkingState {
             LostSubject::Device(id) => self.handle_of(id).is_some(),
             LostSubject::Code(id) => self.code_at(&code_of(id)).is_some(),
             LostSubject::License(id) => {
-                self.license_by_id(id).is_some() || self.code_at(&code_of(id)).is_some()
+                self.license_by_id(id).is_some()
+                    || self.code_at(&code_of(id)).is_some()
+                    || self.additions.tenures.contains_key(id)
             }
         }
     }

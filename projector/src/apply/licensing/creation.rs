@@ -268,9 +268,11 @@ impl Step<'_> {
     }
 
     fn set_customer(&mut self, at: u32, customer: &str) -> bool {
+        let former = self.state.customer_of(at);
         let customers = &mut self.state.stored.additions.billing.customers;
         let is_new = self.state.index.customers.rename(customers, at, customer);
         if is_new {
+            former.into_iter().for_each(|former| self.end_tenure(at, former));
             self.note_unstored_change(at);
         }
         is_new

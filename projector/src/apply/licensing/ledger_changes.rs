@@ -62,9 +62,7 @@ impl WorkingState {
             }
             LedgerChange::Cancel { ends } => {
                 let ends = ends.unwrap_or_default().max(self.stamp);
-                // A void leaves a cancellation that lets later credit run.
                 let is_new = ledger.cancels_at_period_end()
-                    || ledger.credit_stops_at().is_none() && !legacy::infers_plans(self)
                     || ledger.cancelled_at().is_none_or(|known| known.max(self.stamp) != ends);
                 Vec::from_iter(is_new.then_some(Fact::Cancellation { ends: Some(ends) }))
             }

@@ -12,6 +12,7 @@ use crate::state::billing::catalog_key;
 use crate::state::ledger::Ledger;
 use crate::vocabulary::CodeKind;
 use events::ids::CodeDigest;
+use events::limits::TERM_SECONDS_MAX;
 use events::vocabulary::billing::{End, LedgerChange};
 use events::vocabulary::{CodesIssued, LedgerChanged, QuotaChanged};
 
@@ -44,7 +45,7 @@ impl Scope<'_> {
             && plan.lease_seconds <= defined.lease_seconds
             && plan.entitlements.iter().all(|it| defined.entitlements.contains(it));
         if !self.is_limited() {
-            return require(is_regular, Decline::OutsideCatalog);
+            return require(is_regular && plan.term_seconds <= TERM_SECONDS_MAX, Decline::OutsideCatalog);
         }
         let batch = state.index.code_batches.get(&event.batch).and_then(|at| state.code_batches.get(*at));
         let is_charged = batch.is_none_or(|batch| batch.is_charged || batch.reseller != event.reseller);
@@ -72,7 +73,8 @@ impl Scope<'_> {
                 LedgerChange::RecordPeriod(period) => Some(period.until),
                 _ => None,
             };
-            let may_pay = until != Some(End::Never) || legacy::trusts_resellers_without_quota(state);
+            let latest = End::At(state.stamp.plus_millis(TERM_SECONDS_MAX * 1_000));
+            let may_pay = until <= Some(latest) || legacy::trusts_resellers_without_quota(state);
             return require(may_pay, Decline::OutsideCatalog).map(|()| None);
         }
         let at = state.license_by_id(&event.license);

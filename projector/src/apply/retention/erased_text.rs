@@ -130,7 +130,7 @@ impl WorkingState {
         }
     }
 
-    /// A license that has gone to another customer is not erased with its former one.
+    /// The state has no record of the handovers before feature level 16, so their events are recognized by the name.
     fn conceal_former_customer(&self, index: LogIndex, event: &mut Event) {
         if let Event::LicenseCreated(LicenseCreated { customer, .. })
         | Event::CustomerSet(CustomerSet { customer, .. }) = event

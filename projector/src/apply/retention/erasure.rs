@@ -9,7 +9,7 @@ use crate::state::case::Case;
 use crate::state::erasures::Owner;
 use crate::state::handle::DeviceHandle;
 use crate::state::index::Index;
-use crate::state::ledger::{Fact, Origin, is_import};
+use crate::state::ledger::{Origin, is_import};
 use crate::state::license::{code_of, license_id};
 use crate::state::networks::Network;
 use crate::state::service_addresses::ServiceAddresses;
@@ -34,8 +34,15 @@ impl WorkingState {
         former.chain(self.device_of_license(at))
     }
 
+    /// The license's own code, and those that have changed it.
+    fn codes_of_license(&self, at: u32) -> impl Iterator<Item = CodeDigest> {
+        let others = self.changes_of(at).filter_map(|change| change.detail.code());
+        others.chain(self.id_of_license(at).map(|id| code_of(&id)))
+    }
+
     /// Makes a change of an erased license comparable with its ledger.
     pub(crate) fn conceal_reference(&self, at: u32, change: &mut LedgerChange) {
+        self.conceal_former_reference(at, change);
         let key = self
             .additions
             .retention
@@ -50,8 +57,8 @@ impl WorkingState {
             | LedgerChange::LiftHold { reference: Some(reference), .. } => reference,
             _ => return,
         };
+        // The references that the projector made up stay as they are.
         if let Some(key) = key
-// The references that the projector made up stay as they are.
             && !self.ledger(at).facts().any(|fact| fact.payment_reference() == Some(reference))
         {
             conceal(&key, reference);
@@ -111,30 +118,25 @@ impl Step<'_> {
         }
         let licenses =
             BTreeSet::from_iter(event.licenses.iter().filter_map(|id| self.state.license_by_id(id)));
+        let named_tenures = event.licenses.iter().filter_map(|id| self.state.additions.tenures.get(id));
+        let customers = licenses.iter().filter_map(|at| self.state.customer_of(*at));
+        let customers = BTreeSet::from_iter(customers.chain(named_tenures.map(|it| it.customer)));
+        let tenures = self.take_tenures(&customers);
+        let with_former = &licenses | &tenures.iter().map(|it| it.license).collect();
         let mut devices = BTreeSet::from_iter(event.devices.iter().copied());
-        devices.extend(licenses.iter().flat_map(|at| self.state.devices_of_license(*at)));
+        devices.extend(with_former.iter().flat_map(|at| self.state.devices_of_license(*at)));
+        let entries =
+            with_former.iter().flat_map(|at| self.state.changes_of(*at)).map(|it| it.index).collect();
         let mut codes = BTreeSet::from_iter(event.licenses.iter().map(code_of));
-        codes.extend(
-            licenses
-                .iter()
-                .flat_map(|at| self.state.changes_of(*at))
-                .filter_map(|change| change.detail.code()),
-        );
-        let changes = licenses.iter().flat_map(|at| self.state.changes_of(*at));
-        let entries = changes.map(|change| change.index).collect();
-        for code in &codes {
-            if let Some(at) = self.state.code_at(code) {
-                // A late webhook still finds its license by the digest.
-                let mut reference = self.state.references.get(at).unwrap_or_default().to_owned();
-                if !reference.is_empty() {
-                    key.conceal(&mut reference);
-                    self.refer(at, &reference);
-                }
-            }
+        codes.extend(licenses.iter().flat_map(|at| self.state.codes_of_license(*at)));
+        for code in Vec::from_iter(codes.iter().filter_map(|code| self.state.code_at(code))) {
+            self.conceal_order_reference(code, &key);
         }
-        self.list_erasure(&licenses, &codes, &devices);
-        self.erase_from_rules(&licenses, &devices);
+        codes.extend(tenures.iter().flat_map(|it| self.state.codes_of_license(it.license)));
+        self.list_erasure(&customers, &codes, &devices);
+        self.erase_from_rules(customers, &with_former, &devices);
         licenses.iter().for_each(|at| self.erase_license(*at, &key));
+        tenures.iter().for_each(|tenure| self.erase_tenure(tenure, &key));
         for device in &devices {
             let Some(handle) = self.state.handle_of(device) else { continue };
             self.erase_device_reasons(*device, handle);
@@ -144,24 +146,31 @@ impl Step<'_> {
                 self.forget_label_and_networks(handle);
             }
         }
-        let names =
-            event.licenses.iter().map(ToString::to_string).chain(codes.iter().map(ToString::to_string));
-        self.erase_write_reasons(&devices, &names.collect(), entries);
+        let ids = with_former.iter().filter_map(|at| self.state.id_of_license(*at));
+        let ids = event.licenses.iter().copied().chain(ids).map(|id| id.to_string());
+        let names = ids.chain(codes.iter().map(ToString::to_string)).collect();
+        self.erase_write_reasons(&devices, &names, entries);
         if !legacy::keeps_indirect_reasons(self.state) {
             self.state.erase_indirect_reasons();
         }
         Outcome::Accepted
     }
 
-    /// Runs while the licenses still have their customer.
+    /// A late webhook still finds its license by the digest.
+    pub(super) fn conceal_order_reference(&mut self, code: u32, key: &ReferenceKey) {
+        if let Some(mut reference) = self.state.references.get(code).map(str::to_owned) {
+            key.conceal(&mut reference);
+            self.refer(code, &reference);
+        }
+    }
+
     fn list_erasure(
         &mut self,
-        licenses: &BTreeSet<u32>,
+        customers: &BTreeSet<CustomerDigest>,
         codes: &BTreeSet<CodeDigest>,
         devices: &BTreeSet<DeviceId>,
     ) {
-        let customers = licenses.iter().filter_map(|at| self.state.customer_of(*at));
-        let mut owners = Vec::from_iter(customers.map(Owner::customer));
+        let mut owners = Vec::from_iter(customers.iter().copied().map(Owner::customer));
         owners.extend(codes.iter().map(license_id).map(Owner::License));
         owners.extend(devices.iter().copied().map(Owner::Device));
         match legacy::unstored_erasures_mut(self.state) {
@@ -173,6 +182,13 @@ impl Step<'_> {
     fn erase_license(&mut self, at: u32, key: &ReferenceKey) {
         let WorkingState { stored, index, .. } = &mut *self.state;
         index.customers.rename(&mut stored.additions.billing.customers, at, "");
+        stored.change_account(at, |account| account.is_erased = true);
+        self.erase_license_text(at, LogIndex::MAX, key);
+    }
+
+    /// Erases all reasons, and the references that the ledger has had since `until` or earlier.
+    pub(super) fn erase_license_text(&mut self, at: u32, until: LogIndex, key: &ReferenceKey) {
+        let WorkingState { stored, index, .. } = &mut *self.state;
         for number in stored.id_of_license(at).and_then(|id| index.moves_of.get(&id)).into_iter().flatten() {
             if let Some(change) = stored.moves.get_mut(*number) {
                 erase(&mut change.reason);
@@ -183,30 +199,14 @@ impl Step<'_> {
             let own = BTreeSet::from_iter(
                 derived.filter_map(|entry| entry.fact.payment_reference().map(str::to_owned)),
             );
-            let references = ledger.entries.iter_mut().filter_map(|entry| match &mut entry.fact {
-                Fact::Period { reference, .. }
-                | Fact::Credit { reference, .. }
-                | Fact::Refund { reference } => Some(reference),
-                Fact::Hold { id, .. } | Fact::Lift { id } | Fact::HoldShortened { id, .. } => {
-                    id.reference.as_mut()
-                }
-                Fact::Kept { payment, .. } => payment.as_mut(),
-                Fact::EndSet { .. }
-                | Fact::Interruption { .. }
-                | Fact::Renewal { .. }
-                | Fact::RenewalShortened { .. }
-                | Fact::Repaid { .. }
-                | Fact::Balance { .. }
-                | Fact::SavedTime { .. }
-                | Fact::Cancellation { .. }
-                | Fact::CancellationAtPeriodEnd => None,
-            });
-            references
-                .filter(|reference| !own.contains(*reference))
-                .for_each(|reference| conceal(key, reference));
+            let early = ledger.entries.iter_mut().filter(|entry| entry.index <= until);
+            let erased =
+                &early.filter_map(|entry| entry.fact.reference_mut().cloned()).collect::<BTreeSet<_>>()
+                    - &own;
+            let references = ledger.entries.iter_mut().filter_map(|entry| entry.fact.reference_mut());
+            references.filter(|it| erased.contains(*it)).for_each(|reference| conceal(key, reference));
             stored.change_account(at, |account| account.ledger = ledger.pack());
         }
-        stored.change_account(at, |account| account.is_erased = true);
         self.license_changed(at);
     }
 

@@ -32,6 +32,11 @@ pub(super) fn keeps_indirect_reasons(state: &WorkingState) -> bool {
     !state.has_level(features::LISTED_ERASURES)
 }
 
+/// Before feature level 16, the state did not know who had had a license before its present customer.
+pub(super) fn forgets_former_customers(state: &WorkingState) -> bool {
+    !state.has_level(features::LISTED_ERASURES)
+}
+
 pub(super) fn unstored_erasures(state: &WorkingState) -> Option<&Erasures> {
     (!state.has_level(features::LISTED_ERASURES)).then_some(&state.unstored_erasures.0)
 }

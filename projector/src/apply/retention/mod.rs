@@ -8,6 +8,7 @@ mod policy;
 mod retirement;
 mod rule_facts;
 mod sweep;
+mod tenures;
 
 pub(crate) use erasure::{ERASED, erase, erase_unlogged};
 pub(crate) use rule_facts::is_network_fact;

@@ -12,12 +12,15 @@ use events::vocabulary::network::{Country, NetworkKind};
 use std::collections::BTreeSet;
 
 impl Step<'_> {
-    /// Runs while the licenses still have their customer.
-    pub(super) fn erase_from_rules(&mut self, licenses: &BTreeSet<u32>, devices: &BTreeSet<DeviceId>) {
+    pub(super) fn erase_from_rules(
+        &mut self,
+        customers: BTreeSet<CustomerDigest>,
+        licenses: &BTreeSet<u32>,
+        devices: &BTreeSet<DeviceId>,
+    ) {
         if legacy::erases_nothing_from_rules(self.state) {
             return;
         }
-        let customers = BTreeSet::from_iter(licenses.iter().filter_map(|at| self.state.customer_of(*at)));
         let mut subjects = Vec::from_iter(
             licenses.iter().filter_map(|at| self.state.id_of_license(*at)).map(FlagSubject::License),
         );

@@ -170,6 +170,28 @@ impl Fact {
         }
     }
 
+    /// The reference of a payment or a hold, which its author has chosen.
+    pub(crate) fn reference_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Fact::Period { reference, .. } | Fact::Credit { reference, .. } | Fact::Refund { reference } => {
+                Some(reference)
+            }
+            Fact::Hold { id, .. } | Fact::Lift { id } | Fact::HoldShortened { id, .. } => {
+                id.reference.as_mut()
+            }
+            Fact::Kept { payment, .. } => payment.as_mut(),
+            Fact::EndSet { .. }
+            | Fact::Interruption { .. }
+            | Fact::Renewal { .. }
+            | Fact::RenewalShortened { .. }
+            | Fact::Repaid { .. }
+            | Fact::Balance { .. }
+            | Fact::SavedTime { .. }
+            | Fact::Cancellation { .. }
+            | Fact::CancellationAtPeriodEnd => None,
+        }
+    }
+
     pub(crate) fn refund_reference(&self) -> Option<&str> {
         if let Fact::Refund { reference } = self { Some(reference) } else { None }
     }
@@ -207,10 +229,9 @@ impl Ledger {
         if let Fact::Cancellation { ends } = self.cancellation()?.fact { ends } else { None }
     }
 
-    /// Like [`Ledger::cancellation_date`], if that stops credit. API version 1 promises that the paid date stays instead.
+    /// Like [`Ledger::cancellation_date`], if that stops credit.
     pub(crate) fn credit_stops_at(&self) -> Option<Timestamp> {
-        let is_stated = self.cancellation()?.origin == Origin::Stated;
-        self.cancellation_date().filter(|_| is_stated && !self.lacks_timeline())
+        self.cancellation_date().filter(|_| !self.lacks_timeline())
     }
 
     pub(crate) fn cancels_at_period_end(&self) -> bool {

@@ -41,6 +41,9 @@ async fn a_license_follows_the_newer_export_unless_staff_or_a_shop_have_changed_
         assert_eq!(terms().await, expected);
     }
 
+    business.json("license create --reference Abc-1 --customer a --plan sports --reason webhook");
+    assert_eq!(terms().await, expected);
+
     // Each line alone shows that it would undo the newer import.
     for lines in [older].into_iter().chain(older.lines().take(2)) {
         assert_eq!(business.import_lines(lines, ""), 4, "{lines}");

@@ -215,7 +215,6 @@ impl<C: Cluster> Model<C> {
                 if version == V2 && !is_repeated || version == V1 && shortens {
                     let shortens_pause = version == V1 && license.service_ends(now) > now;
                     license.cancel(now, Some(ends));
-                    license.is_canceled_in_ledger = version == V2;
                     license.lift(ends, |hold| shortens_pause && hold.is_v1_pause());
                 }
                 self.change(

@@ -28,8 +28,9 @@ fn a_pause_that_moves_credit_into_a_bridged_gap_keeps_every_paid_day() {
 }
 
 #[test]
-fn a_cancellation_after_a_void_stops_the_credit() {
+fn credit_waits_after_a_void() {
     assert_laws_kept([[SubscribeLater(30), VoidOrder, Cancel(V2, 0), Credit(365), Wait(12)]]);
+    assert_laws_kept([[SubscribeLater(30), VoidOrder, Credit(30), Wait(40), WithdrawCancellation, Wait(12)]]);
 }
 
 #[test]

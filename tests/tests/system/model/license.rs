@@ -34,8 +34,6 @@ pub struct License {
     pub choices: Vec<u64>,
     /// Whether the cluster has feature level 16.
     pub has_timeline: bool,
-    /// A cancellation stops credit, unless API version 1 has made it.
-    pub is_canceled_in_ledger: bool,
     /// When earlier cancellations were in effect.
     pub interruptions: Vec<Range<u64>>,
     /// All periods that were ever paid for.
@@ -144,12 +142,11 @@ impl License {
     pub fn cancel(&mut self, now: u64, ends: Option<u64>) {
         self.interruptions.extend(self.interruption(now));
         self.cancels_at = ends;
-        self.is_canceled_in_ledger = false;
     }
 
     /// How long the cancellation has stopped the credit.
     pub fn interruption(&self, now: u64) -> Option<Range<u64>> {
-        self.cancels_at.filter(|_| self.has_timeline && self.is_canceled_in_ledger).map(|starts| starts..now)
+        self.cancels_at.filter(|_| self.has_timeline).map(|starts| starts..now)
     }
 
     /// A customer who cancels on the last paid day keeps the days of a pause.

@@ -237,6 +237,7 @@ fn a_reseller_without_a_quota_sells_only_plans_of_the_catalog_with_an_end() {
     special["plan"]["entitlements"] = json!(["tv", "sports"]);
     for (order, reason) in [
         (codes("south", "basic", 0, 1), "outside_catalog"),
+        (codes("south", "basic", 26 * 366, 1), "outside_catalog"),
         (special, "outside_catalog"),
         (codes("south", "gold", 30, 1), "unknown_plan"),
     ] {
@@ -246,8 +247,10 @@ fn a_reseller_without_a_quota_sells_only_plans_of_the_catalog_with_an_end() {
     let created =
         shops.ok(SOUTH, "/v2/licenses", json!({ "reference": "s", "customer": "c", "plan": "basic" }));
     let path = format!("/v2/licenses/{}/payments", text(&created["license"]["license"]));
-    assert_eq!(
-        shops.refused(SOUTH, &path, json!({ "reference": "life", "endless": true })),
-        "outside_catalog"
-    );
+    for payment in [
+        json!({ "reference": "life", "endless": true }),
+        json!({ "reference": "far", "until": "2999-01-01T00:00:00Z" }),
+    ] {
+        assert_eq!(shops.refused(SOUTH, &path, payment), "outside_catalog");
+    }
 }
