@@ -242,6 +242,9 @@ class Comparison:
             "plan": "", "customer": service.account.customer, "reference": box.reference, "created_at": now, "cancellation": None,
             "payments": [], "changes": [], "add_ons": [], "term": {"paid_until": None, "cancels_at": None},
         }
+        # The customer may have been erased from a license that has gone to another one.
+        is_former = self.known["customer"] != service.account.customer and str(self.known["reference"]).startswith("erased-")
+        self.is_erased = is_former or not self.known["customer"]
         self.grants = self.read_grants(set())
         refunded = {it for it in refunded if not any(was_undone(self.known, it + suffix) for suffix in (REFUNDED, DISPUTED))}
         self.ended_imports = self.find_ended_imports(self.read_grants(refunded))
@@ -304,7 +307,7 @@ class Comparison:
             if f"{it['reference']}/to-".startswith(f"{grant.reference}/to-"):
                 return True
             is_alike = it["starts"] == grant.starts and it.get("plan") == grant.offer.plan and not it.get("goodwill")
-            return not self.known["customer"] and grant.kind == "paid" and is_alike and (it["until"] or 0) <= grant.full_until
+            return self.is_erased and grant.kind == "paid" and is_alike and (it["until"] or 0) <= grant.full_until
 
         return [it for it in self.known["payments"] if is_same(it)]
 
@@ -519,7 +522,7 @@ class Comparison:
         cancellation = known["cancellation"]
         paid = [it for it in self.grants if it.plays and not it.offer.is_add_on]
         is_billed = subscription_in(known["reference"]) in subscriptions or any(map(self.entries, self.grants))
-        if not known["customer"] or not self.box.members or not (is_billed or any(map(self.should_record, paid))):
+        if self.is_erased or not self.box.members or not (is_billed or any(map(self.should_record, paid))):
             return
         paid_from = max((it.starts for it in paid if it.kind == "paid"), default=0)
         if cancellation and not is_own(cancellation):
@@ -549,7 +552,7 @@ class Comparison:
         subscriptions = self.service.account.subscriptions
         paying = {it.subscription for it in self.grants if it.plays and not it.offer.is_add_on and self.is_current(it)}
         members = [it for it in self.box.members if it[0] in paying]
-        if not members or not self.known["customer"]:
+        if not members or self.is_erased:
             return None
         subscription, position = max(members, key=lambda it: subscriptions[it[0]]["created"])
         former = subscriptions.get(subscription_in(self.known["reference"]))

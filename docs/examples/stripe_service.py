@@ -261,7 +261,9 @@ class Service:
         """The pending credits of the subscriptions whose cancellation or pause has one. Others take no paid time before their invoice is paid."""
         pending = [it for it in item_credits if it.source["invoice"] not in self.finalized]
         ends = {key: stopped_at(it) for key, it in self.account.subscriptions.items() if stopped_at(it)}
-        credited = {it.subscription for it in pending if it.subscription in ends and it.starts > ends[it.subscription] - HOUR}
+        # A pause can credit the whole period, which has started long before.
+        made = ((it.subscription, max(it.starts, it.source["date"] * 1000)) for it in pending)
+        credited = {key for key, time in made if key in ends and time > ends[key] - HOUR}
         return [it for it in pending if it.subscription in credited]
 
     def match_credits(self, credits: list[Line], debits: dict[str, list[Line]]) -> None:

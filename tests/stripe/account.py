@@ -49,6 +49,8 @@ class Line:
     amount: int
     is_proration: bool = False
     is_trial: bool = False
+    # When a credit for time that had already passed was made.
+    created: int = 0
     # The debit that a credit takes back, and the credits that take back a debit.
     debit: "Line | None" = None
     credits: list = field(default_factory=list)
@@ -81,7 +83,7 @@ class Line:
                 credited = {"type": "invoice_item", "invoice_item": f"ii_{self.debit.id}"}
         item = build(
             "invoiceitem", id=f"ii_{self.id}", amount=self.amount, quantity=self.quantity, proration=True, pricing=self.pricing(),
-            customer=self.subscription.customer, invoice=self.invoice and self.invoice.id, date=self.starts,
+            customer=self.subscription.customer, invoice=self.invoice and self.invoice.id, date=self.created or self.starts,
             period={"start": self.starts, "end": self.until},
             parent={"type": "subscription_details", "subscription_details": {"subscription": self.subscription.id, "subscription_item": self.item}},
         )
@@ -297,11 +299,14 @@ class Subscription:
             self.pending = []
         self.emit("deleted")
 
-    def pause(self):
+    def pause(self, whole_period=False):
         """The credit for the unused time waits for the next invoice."""
         self.paused_at = self.stripe.now
         for name in self.items:
             self.credit(name)
+            if whole_period:
+                credit = self.pending[-1]
+                credit.created, credit.starts, credit.amount = self.stripe.now, credit.debit.starts, -credit.debit.amount
         self.emit("updated")
 
     def resume(self):

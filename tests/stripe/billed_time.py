@@ -166,6 +166,17 @@ def test_a_paused_subscription_stops_until_it_is_resumed(s):
     s.expect_on(420, BASIC | FOOTBALL)
 
 
+def test_a_pause_may_credit_the_whole_period(s):
+    subscription = s.subscribe("basic_year")
+    s.go(30)
+    subscription.pause(whole_period=True)
+    s.expect_on(30, NOTHING)
+    assert "0 differed" in s.run()
+    s.go(60)
+    subscription.resume()
+    s.expect_on(60, BASIC)
+
+
 def test_an_invoice_with_time_to_pay_plays_until_it_is_overdue(s):
     s.subscribe("basic_year", payment=("invoice", 40))
     s.subscribe("basic_year", s.other, payment=("invoice", 20))

@@ -91,6 +91,8 @@ def serve(handler):
     handler.log_message = lambda *_: None
     server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
+    # A thread that still runs while the interpreter shuts down can abort it.
+    atexit.register(server.shutdown)
     return f"127.0.0.1:{server.server_port}"
 
 

@@ -325,6 +325,24 @@ def test_an_erased_customer_gets_only_what_is_paid(s):
     assert len(known["payments"]) == 2 and subscription.invoices[0].number not in str(known) and s.licenses() == []
 
 
+def test_an_erased_former_customer_still_pays_for_the_license(s):
+    subscription = s.subscribe()
+    s.go(1)
+    harness.support(s.device, "customer", customer="the buyer", reason=None)
+    harness.muster("admin", "/v1/erasures", name=f"cus_{s.customer}", confirm=True, reason=None)
+    before = s.license()
+    s.run()
+    assert s.license() == before
+    s.expect_on(40, BASIC)
+    for invoice in subscription.invoices:
+        invoice.refund()
+    s.expect(NOTHING)
+    s.run()
+    known = s.license()
+    assert known["customer"] == "the buyer" and [it["refunded"] for it in known["payments"]] == [True, True]
+    assert subscription.invoices[0].number not in str(known) and known["reference"] != subscription.id, known
+
+
 def test_a_reseller_can_bill_a_simple_subscription(s):
     token = "muster_" + "north" * 8
     digest = f"sha256:{hashlib.sha256(token.encode()).hexdigest()}"

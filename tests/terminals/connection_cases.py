@@ -89,7 +89,7 @@ def slow_case_license_dates_between_heartbeats():
     cluster = Cluster("--heartbeat 1h")
     cluster.start_site()
     terminal = Terminal()
-    muster("plan set basic --entitlement tv --reason test")
+    muster("plan set basic --entitlement tv --grace 0 --reason test")
     created = muster(f"license create --reference S-1 --customer C-1 --plan basic --device {terminal.device} --reason test")
     started = int(time.time())
 

@@ -7,11 +7,13 @@ use std::fmt;
 use std::io::IsTerminal;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use tracing::{Event, Subscriber};
-use tracing_subscriber::EnvFilter;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::{Format, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
 const PERIOD: Duration = Duration::from_hours(1);
 const TIMES_MAX: u32 = 3;
@@ -19,23 +21,25 @@ const TIMES_MAX: u32 = 3;
 const LINES_MAX: usize = 64;
 
 pub fn start() {
-    let wanted = EnvFilter::try_from_env("MUSTER_LOG").ok();
+    // `EnvFilter` would add a regular expression engine to the program.
+    let wanted =
+        std::env::var("MUSTER_LOG").ok().and_then(|text| text.replace(' ', "").parse::<Targets>().ok());
     let repeats = wanted.is_none().then(Mutex::default);
     // The agent itself logs why a server cannot be used.
-    let filter = wanted.unwrap_or_else(|| EnvFilter::new("info,async_nats=warn"));
+    let usual = || Targets::new().with_default(Level::INFO).with_target("async_nats", Level::WARN);
     // async-nats logs each ordinary disconnect as an error, because the agent lets it make no second connection.
-    let filter = match "async_nats::connector=off".parse() {
-        Ok(directive) if !filter.to_string().contains("async_nats::connector") => {
-            filter.add_directive(directive)
-        }
-        _ => filter,
-    };
+    let quiet = Targets::new().with_target("async_nats::connector", LevelFilter::OFF);
+    let wanted = wanted.unwrap_or_else(usual);
+    let filter = quiet.with_default(wanted.default_level().unwrap_or(LevelFilter::OFF)).with_targets(wanted);
     // Use colors on a TTY, but not in a log file.
     let is_coloured = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     // Ignore logging errors, because reporting a failed write to stderr on stderr would panic.
-    let log =
-        tracing_subscriber::fmt().with_env_filter(filter).with_ansi(is_coloured).log_internal_errors(false);
-    log.event_format(Thinned { format: Format::default(), repeats }).with_writer(|| &STDERR).init();
+    let log = tracing_subscriber::fmt()
+        .with_max_level(Level::TRACE)
+        .with_ansi(is_coloured)
+        .log_internal_errors(false);
+    let log = log.event_format(Thinned { format: Format::default(), repeats }).with_writer(|| &STDERR);
+    log.finish().with(filter).init();
 }
 
 /// Keeps a blocked reader of standard output or standard error from blocking this process.

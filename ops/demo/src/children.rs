@@ -90,7 +90,10 @@ impl Child {
 
     /// Sends SIGTERM, then SIGKILL if the child does not exit within `patience`. Returns the exit status.
     pub async fn stop(&mut self, patience: Duration) -> Result<ExitStatus> {
-        self.signal(libc::SIGTERM);
+        // The ID of a child that was reaped may belong to another process by now.
+        if self.process.try_wait()?.is_none() {
+            self.signal(libc::SIGTERM);
+        }
         let ended = wait::poll(patience, wait::POLL, async || Ok(self.process.try_wait()?)).await;
         let Some(status) = ended.with_context(|| format!("waiting for {}", self.name))? else {
             self.kill()?;

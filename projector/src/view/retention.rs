@@ -3,11 +3,13 @@
 use crate::apply::outcome::Outcome;
 use crate::apply::projector::Projector;
 use crate::history::frozen::FrozenState;
+use crate::state::erasures::Owner;
 use crate::state::license::{code_of, license_id};
 use crate::state::retention::Retention;
 use events::ids::{DeviceId, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
-use events::vocabulary::Event;
+use events::vocabulary::retention::ReferenceKey;
+use events::vocabulary::{Event, LicenseCreated};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -160,17 +162,36 @@ impl Projector {
         let has_no_customer = |at| state.additions.billing.customers.get(at).is_none();
         match event {
             Event::LedgerChanged(event) if let Some(at) = state.license_by_id(&event.license) => {
-                let plain = event.change.clone();
                 state.conceal_reference(at, &mut event.change);
                 let is_present_customers = erased(&event.license).is_some() && !has_no_customer(at);
-                if event.change != plain && !is_present_customers {
+                let is_about_erased =
+                    event.change.reference_mut().is_some_and(|it| ReferenceKey::is_digest(it));
+                if is_about_erased && !is_present_customers {
                     event.reason.clear();
                 }
             }
             Event::LicenseCreated(event) if erased(&event.license).is_some_and(has_no_customer) => {
                 (event.customer, event.reference, event.reason) = Default::default();
             }
+            Event::LicenseCreated(event) if let Some(buyer) = self.buyer_after_erasure(event) => {
+                (event.customer, event.reference, event.reason) =
+                    (buyer.to_owned(), String::new(), String::new());
+            }
             _ => {}
         }
+    }
+
+    /// The license's present customer, if the event repeats its sale to a former one who has been erased.
+    fn buyer_after_erasure(&self, event: &LicenseCreated) -> Option<&str> {
+        let (state, seller) = (&self.state, Owner::customer(self.customer_key()?.digest(&event.customer)));
+        let at = state.license_by_id(&event.license)?;
+        let is_repeated = self.reference(&event.license)? == self.erased_reference(&event.reference)?
+            && (event.device, event.paid_until) == (None, None);
+        state
+            .additions
+            .billing
+            .customers
+            .get(at)
+            .filter(|_| is_repeated && state.erasures().covers(seller, 0))
     }
 }

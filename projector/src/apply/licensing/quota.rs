@@ -64,17 +64,26 @@ impl Scope<'_> {
         self.require_left(&batch.plan.name, i128::from(batch.plan.term_seconds) * 1_000)
     }
 
+    /// Whether a payment ends within the longest term. Credit ends after all time that the license has.
+    fn keeps_an_end(self, event: &LedgerChanged) -> bool {
+        let state = self.state;
+        let latest = state.stamp.plus_millis(TERM_SECONDS_MAX * 1_000);
+        let end = |ledger: &Ledger| ledger.paid_stretches().last().map_or(0, |time| time.end);
+        match &event.change {
+            LedgerChange::PayPeriod { until, .. } => *until <= End::At(latest),
+            LedgerChange::RecordPeriod(period) => period.until <= End::At(latest),
+            LedgerChange::AddCredit { .. } if let Some(at) = state.license_by_id(&event.license) => {
+                state.ledger_after(at, event).ok().is_none_or(|after| end(&after) <= latest.as_millis())
+            }
+            _ => true,
+        }
+    }
+
     /// A payment costs all the service that it adds: its own time, a gap that it bridges, and a new grace period.
     pub(super) fn charge_of(self, event: &LedgerChanged) -> Result<Option<Charge>, Decline> {
         let state = self.state;
         if !self.is_limited() {
-            let until = match &event.change {
-                LedgerChange::PayPeriod { until, .. } => Some(*until),
-                LedgerChange::RecordPeriod(period) => Some(period.until),
-                _ => None,
-            };
-            let latest = End::At(state.stamp.plus_millis(TERM_SECONDS_MAX * 1_000));
-            let may_pay = until <= Some(latest) || legacy::trusts_resellers_without_quota(state);
+            let may_pay = legacy::trusts_resellers_without_quota(state) || self.keeps_an_end(event);
             return require(may_pay, Decline::OutsideCatalog).map(|()| None);
         }
         let at = state.license_by_id(&event.license);

@@ -142,11 +142,18 @@ impl WorkingState {
         }
     }
 
+    /// Whether the event names the present customer of a license from which only a former one was erased.
+    fn is_buyer(&self, event: &CustomerSet) -> bool {
+        let at =
+            self.license_by_id(&event.license).filter(|at| self.account(*at).is_some_and(|it| !it.is_erased));
+        at.and_then(|at| self.additions.billing.customers.get(at)) == Some(&event.customer)
+    }
+
     /// Replaces customers, and gives references the digests that the state has.
     fn conceal_names(&self, index: LogIndex, event: &mut Event) {
         let Some(key) = &self.additions.retention.reference_key else { return };
         match event {
-            Event::CustomerSet(event) => erase(&mut event.customer),
+            Event::CustomerSet(event) if !self.is_buyer(event) => erase(&mut event.customer),
             Event::ReferenceSet(event) if !event.reference.is_empty() => key.conceal(&mut event.reference),
             Event::LicenseCreated(event) => {
                 erase(&mut event.customer);

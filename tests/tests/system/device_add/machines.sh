@@ -35,7 +35,7 @@ pc() {
 
 on() { nsenter --target "$(cat "$1.pid")" --mount --pid bash -ec "$2"; }
 copy_disk() { on "$1" 'tar cP --exclude "*.sock" /etc/muster /var/lib/muster' | on "$2" 'tar xP'; }
-destroy() { kill -KILL "$(cat "$1.job")"; wait "$(cat "$1.job")" || :; rm -rf "$1"; }
+destroy() { kill -KILL "$(cat "$1.job")"; wait "$(cat "$1.job")" || :; rm -rf "$1" "$1.job"; }
 # Prints the result as JSON, and then the exit status.
 add() { local status=0; muster device add --json "$@" 2>stderr || status=$?; echo $status; }
 end_machines() { cat ./*.job 2>/dev/null | xargs --no-run-if-empty kill -KILL 2>/dev/null || :; }

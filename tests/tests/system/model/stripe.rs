@@ -24,6 +24,7 @@ fn run(script: &str) {
         .arg("-B")
         .arg(root.join("tests/stripe").join(script))
         .env("PYTHONPATH", std::env::join_paths([library, root.join("docs/examples")]).unwrap())
+        .env("PYTHONHASHSEED", "1")
         .env("no_proxy", "*")
         .env("MUSTER_URLS", &context.apis[0])
         .env("MUSTER_CA_FILE", &context.ca)
@@ -46,7 +47,8 @@ fn run(script: &str) {
         world.cluster.pass(1);
         writeln!(test.stdin.as_ref().unwrap(), "{}", world.cluster.now()).unwrap();
     }
-    assert!(test.wait().unwrap().success());
+    let status = test.wait().unwrap();
+    assert!(status.success(), "{script}: {status}");
 }
 
 #[test]

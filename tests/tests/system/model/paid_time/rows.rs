@@ -253,4 +253,7 @@ fn a_reseller_without_a_quota_sells_only_plans_of_the_catalog_with_an_end() {
     ] {
         assert_eq!(shops.refused(SOUTH, &path, payment), "outside_catalog");
     }
+    let credit = |reference| json!({ "reference": reference, "credit_seconds": 20 * 365 * 86_400 });
+    shops.ok(SOUTH, &path, credit("first"));
+    assert_eq!(shops.refused(SOUTH, &path, credit("second")), "outside_catalog");
 }
