@@ -243,7 +243,7 @@ class Comparison:
             "payments": [], "changes": [], "add_ons": [], "term": {"paid_until": None, "cancels_at": None},
         }
         # The customer may have been erased from a license that has gone to another one.
-        is_former = self.known["customer"] != service.account.customer and str(self.known["reference"]).startswith("erased-")
+        is_former = self.known["customer"] != service.account.customer and subscription_in(self.known["reference"]) not in service.account.subscriptions
         self.is_erased = is_former or not self.known["customer"]
         self.grants = self.read_grants(set())
         refunded = {it for it in refunded if not any(was_undone(self.known, it + suffix) for suffix in (REFUNDED, DISPUTED))}
@@ -307,7 +307,8 @@ class Comparison:
             if f"{it['reference']}/to-".startswith(f"{grant.reference}/to-"):
                 return True
             is_alike = it["starts"] == grant.starts and it.get("plan") == grant.offer.plan and not it.get("goodwill")
-            return self.is_erased and grant.kind == "paid" and is_alike and (it["until"] or 0) <= grant.full_until
+            is_concealed = self.is_erased and (not self.known["customer"] or str(it["reference"]).startswith("erased-"))
+            return is_concealed and grant.kind == "paid" and is_alike and (it["until"] or 0) <= grant.full_until
 
         return [it for it in self.known["payments"] if is_same(it)]
 

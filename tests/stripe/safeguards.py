@@ -340,7 +340,24 @@ def test_an_erased_former_customer_still_pays_for_the_license(s):
     s.run()
     known = s.license()
     assert known["customer"] == "the buyer" and [it["refunded"] for it in known["payments"]] == [True, True]
-    assert subscription.invoices[0].number not in str(known) and known["reference"] != subscription.id, known
+    assert subscription.invoices[0].number not in str(known) and known["reference"] != subscription.id
+
+
+def test_an_erased_former_customer_takes_nothing_from_the_buyers_subscription(s):
+    sellers = s.subscribe()
+    s.deliver()
+    harness.support(s.device, "customer", customer="cus_subscribing buyer", reason=None)
+    buyers = s.subscribe(customer="subscribing buyer")
+    s.go(1)
+    harness.muster("admin", "/v1/erasures", name=f"cus_{s.customer}", confirm=True, reason=None)
+    sellers.invoices[0].refund()
+    sellers.cancel()
+    s.deliver()
+    s.run()
+    known = s.license()
+    assert [it["refunded"] for it in known["payments"]] == [True, False] and not known["cancellation"], known
+    assert known["reference"] == buyers.id
+    s.expect_on(29, BASIC)
 
 
 def test_a_reseller_can_bill_a_simple_subscription(s):

@@ -221,7 +221,7 @@ pub enum Decline {
     UnknownPayment,
     #[error("the payment adds no time and no plan")]
     AddsNothing,
-    #[error("a reseller can sell only the plans of the catalog, and only time that has an end")]
+    #[error("a reseller can sell only the plans of the catalog, and only time that ends within 25 years")]
     OutsideCatalog,
 }
 

@@ -6,6 +6,7 @@ use crate::history::frozen::FrozenState;
 use crate::state::erasures::Owner;
 use crate::state::license::{code_of, license_id};
 use crate::state::retention::Retention;
+use crate::state::tenure::tenure_id;
 use events::ids::{DeviceId, LicenseId, LogIndex, Slot};
 use events::time::Timestamp;
 use events::vocabulary::retention::ReferenceKey;
@@ -183,15 +184,10 @@ impl Projector {
 
     /// The license's present customer, if the event repeats its sale to a former one who has been erased.
     fn buyer_after_erasure(&self, event: &LicenseCreated) -> Option<&str> {
-        let (state, seller) = (&self.state, Owner::customer(self.customer_key()?.digest(&event.customer)));
-        let at = state.license_by_id(&event.license)?;
-        let is_repeated = self.reference(&event.license)? == self.erased_reference(&event.reference)?
-            && (event.device, event.paid_until) == (None, None);
-        state
-            .additions
-            .billing
-            .customers
-            .get(at)
-            .filter(|_| is_repeated && state.erasures().covers(seller, 0))
+        let state = &self.state;
+        let tenure = tenure_id(event.license, self.customer_key()?.digest(&event.customer));
+        let is_repeated = (event.device, event.paid_until) == (None, None)
+            && state.erasures().covers(Owner::License(tenure), 0);
+        state.additions.billing.customers.get(state.license_by_id(&event.license)?).filter(|_| is_repeated)
     }
 }
