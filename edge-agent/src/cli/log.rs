@@ -21,16 +21,8 @@ const TIMES_MAX: u32 = 3;
 const LINES_MAX: usize = 64;
 
 pub fn start() {
-    // `EnvFilter` would add a regular expression engine to the program.
-    let wanted =
-        std::env::var("MUSTER_LOG").ok().and_then(|text| text.replace(' ', "").parse::<Targets>().ok());
-    let repeats = wanted.is_none().then(Mutex::default);
-    // The agent itself logs why a server cannot be used.
-    let usual = || Targets::new().with_default(Level::INFO).with_target("async_nats", Level::WARN);
-    // async-nats logs each ordinary disconnect as an error, because the agent lets it make no second connection.
-    let quiet = Targets::new().with_target("async_nats::connector", LevelFilter::OFF);
-    let wanted = wanted.unwrap_or_else(usual);
-    let filter = quiet.with_default(wanted.default_level().unwrap_or(LevelFilter::OFF)).with_targets(wanted);
+    let wanted = std::env::var("MUSTER_LOG").unwrap_or_default();
+    let repeats = wanted.is_empty().then(Mutex::default);
     // Use colors on a TTY, but not in a log file.
     let is_coloured = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     // Ignore logging errors, because reporting a failed write to stderr on stderr would panic.
@@ -39,7 +31,20 @@ pub fn start() {
         .with_ansi(is_coloured)
         .log_internal_errors(false);
     let log = log.event_format(Thinned { format: Format::default(), repeats }).with_writer(|| &STDERR);
-    log.finish().with(filter).init();
+    log.finish().with(filter(&wanted)).init();
+}
+
+/// What `wanted` does not name keeps its usual level. `EnvFilter` would add a regular expression engine to the program.
+fn filter(wanted: &str) -> Targets {
+    let wanted = wanted.replace([' ', '"', '\''], "");
+    let wanted = wanted.parse::<Targets>().ok().filter(|_| !wanted.is_empty()).unwrap_or_default();
+    let general = match wanted.default_level() {
+        Some(level) => Targets::new().with_default(level),
+        // The agent itself logs why a server cannot be used.
+        None => Targets::new().with_default(Level::INFO).with_target("async_nats", Level::WARN),
+    };
+    // async-nats logs each ordinary disconnect as an error, because the agent lets it make no second connection.
+    general.with_target("async_nats::connector", LevelFilter::OFF).with_targets(wanted)
 }
 
 /// Keeps a blocked reader of standard output or standard error from blocking this process.
@@ -103,6 +108,20 @@ impl Repeats {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mistyped_log_level_silences_nothing() {
+        let logs = |wanted, target, level| filter(wanted).would_enable(target, &level);
+        for wanted in ["", "verbose", "warning", "a=b=c", "async_nats=debug"] {
+            assert!(logs(wanted, "edge_agent", Level::INFO) && !logs(wanted, "edge_agent", Level::DEBUG));
+        }
+        for wanted in ["debug", "\"debug\"", "warn, edge_agent=trace"] {
+            assert!(logs(wanted, "edge_agent", Level::DEBUG));
+            assert!(!logs(wanted, "async_nats::connector", Level::ERROR));
+        }
+        assert!(logs("async_nats::connector=info", "async_nats::connector", Level::ERROR));
+        assert!(!logs("error", "edge_agent", Level::WARN));
+    }
 
     #[test]
     fn a_line_repeated_every_ten_seconds_is_logged_72_times_a_day_and_suppresses_no_other() {

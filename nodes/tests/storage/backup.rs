@@ -83,6 +83,7 @@ impl Node {
             also,
             damaged: &[],
             passed_over: &[],
+            neighbor: None,
             successor: None,
             uses_survivors: false,
             keeps_generation: false,

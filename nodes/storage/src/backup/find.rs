@@ -155,6 +155,19 @@ impl BackupCatalog {
         later.chain(self.fragments.iter().cloned()).collect()
     }
 
+    /// The latest backup beside `chosen`, if the operator has named that one directly, and this one is later.
+    #[must_use]
+    pub fn later_neighbor(&self, chosen: &Backup) -> Option<PathBuf> {
+        let parent = self.dir.canonicalize().ok().filter(|_| chosen.dir == self.dir)?.parent()?.to_owned();
+        let open = |dir: PathBuf| Backup::open_at(&dir, chosen.summary.cluster, None, &chosen.keys).ok();
+        let end = |it: &Backup| (it.history().generation.max(Generation::FIRST), it.summary.last_index);
+        let neighbors = entries_of(&parent).ok()?.into_iter().filter_map(open);
+        neighbors
+            .filter(|it| !it.history().rehearsal && end(it) > end(chosen))
+            .max_by_key(end)
+            .map(|it| it.dir)
+    }
+
     /// The longest backup of the newest history after `generation`, even if it is incomplete.
     #[must_use]
     pub fn successor_of(&self, generation: Generation) -> Option<&Backup> {

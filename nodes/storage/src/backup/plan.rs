@@ -46,6 +46,8 @@ pub struct RestoreRequest<'a> {
     pub damaged: &'a [&'a Backup],
     /// Backups that were not chosen, but may have later entries.
     pub passed_over: &'a [PathBuf],
+    /// A later backup beside the one that the operator named. Its entries are not restored, but say what is undone.
+    pub neighbor: Option<&'a PathBuf>,
     /// The longest backup of the newest history after the one that the operator chose. It may be damaged.
     pub successor: Option<&'a Backup>,
     /// Whether the data directories beside the node's own are sources too.
@@ -176,6 +178,11 @@ impl<'a> RestorePlan<'a> {
         {
             return Err(BackupError::ReplacedHistory { histories: vec![backup.describe()] });
         }
+        let (restorable, named) = (plan.end(), plan.continued_by.len());
+        let neighbor = Vec::from_iter(request.neighbor.cloned());
+        others.extend(HistorySource::usable(&neighbor, config.cluster, &backup.keys));
+        plan.connect(&mut others, &replaced, true)?;
+        plan.continued_by.truncate(named);
         let (all, end) =
             (others.iter().chain(plan.parts.iter().skip(1).map(|(source, _)| source)), plan.end());
         let entry = |index| plan.entries_in(index..=index).next()?.ok();
@@ -190,7 +197,7 @@ impl<'a> RestorePlan<'a> {
         plan.damaged_directories =
             current.filter(|it| it.has_damaged_end(config.cluster)).map(|it| it.path.clone()).collect();
         plan.unconnected = all.filter_map(|it| Some((it.path.clone(), it.last_from(end + 1)?))).collect();
-        plan.cut(target, progress)?;
+        plan.cut(target, restorable, progress)?;
         damaged.iter().try_for_each(|damaged| plan.check_covers(damaged))?;
         plan.lineage = plan.lineage.through(plan.last.index);
         Ok(plan)

@@ -15,14 +15,15 @@ use events::vocabulary::Event;
 const RECENT_ENTRIES: LogIndex = 1_000;
 
 impl RestorePlan<'_> {
-    /// Reads the history, and finds the last entry to keep.
+    /// Reads the history, and finds the last entry to keep, which is at most `end`.
     pub(super) fn cut(
         &mut self,
         target: RestoreTarget,
+        end: LogIndex,
         progress: ReportProgress<'_>,
     ) -> Result<(), BackupError> {
         let backup_end = self.backup.summary.last_index;
-        let end = self.end();
+        let total = self.end() + 1;
         let recent = backup_end.saturating_sub(RECENT_ENTRIES);
         let (mut next, until_index, until_time) = match target {
             RestoreTarget::BackupFiles => (recent, backup_end, None),
@@ -63,7 +64,7 @@ impl RestorePlan<'_> {
                         _ => None,
                     }));
                 }
-                progress(next, end + 1);
+                progress(next, total);
             }
         }
         self.snapshot = self.backup.snapshot_index();

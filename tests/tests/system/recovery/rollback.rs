@@ -168,6 +168,29 @@ async fn a_surviving_disk_with_a_damaged_tail_still_yields_its_revocations() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_named_backup_repeats_the_revocations_of_a_later_one_beside_it_and_nothing_else() {
+    let (_shared, mut site) = Shared::start(1, &tests::programs()).await;
+    let leaked = site.create_token("leaked");
+    site.until_all_have_applied().await;
+    site.json(&site.backup("backups"));
+    let first = fs::read_dir(site.path("backups/node-1")).unwrap().map(|it| it.unwrap().path());
+    let first = first.into_iter().find(|it| it.join("backup.json").exists()).unwrap();
+    fs::rename(first, site.path("backups/node-1/chosen")).unwrap();
+    site.create_token("later");
+    site.json(&format!("token revoke {leaked} --reason test"));
+    site.json(&site.backup("backups"));
+    site.lose_data();
+
+    let restore = format!("backup restore --config {} --from backups/node-1/chosen", site.config(1));
+    for until in ["", " --until latest"] {
+        assert_eq!(site.run(&format!("{restore}{until}")).code, 2, "{until}");
+    }
+    assert_eq!(site.json(&format!("{restore} --until latest --repeat all"))["repeated"], json!([leaked]));
+    site.start().await;
+    assert!(!site.accepts("leaked") && !site.accepts("later"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_owner_whose_session_is_lost_must_be_excluded() {
     let (mut shared, mut site) = Shared::start(1, &tests::programs()).await;
     let leaked = site.create_token("leaked");

@@ -84,11 +84,13 @@ impl Restore<'_> {
         self.backup.check_segment_keys().map_err(with_code)?;
         let passed_over =
             if self.arguments.check { Vec::new() } else { self.catalog.passed_over(*generation) };
+        let neighbor = self.catalog.later_neighbor(self.backup).filter(|_| !self.arguments.check);
         let request = RestoreRequest {
             target,
             also,
             damaged: &self.damaged,
             passed_over: &passed_over,
+            neighbor: neighbor.as_ref(),
             successor: generation
                 .filter(|_| !self.arguments.check)
                 .and_then(|it| self.catalog.successor_of(it)),
