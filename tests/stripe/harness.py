@@ -3,7 +3,7 @@
 import atexit
 import contextlib
 import hmac
-import importlib.util
+import importlib
 import io
 import json
 import logging
@@ -96,10 +96,9 @@ def serve(handler):
     return f"127.0.0.1:{server.server_port}"
 
 
-def load(path):
-    specification = importlib.util.spec_from_file_location("handler", ROOT / path)
-    module = sys.modules["handler"] = importlib.util.module_from_spec(specification)
-    specification.loader.exec_module(module)
+def load(folder):
+    sys.path.insert(0, str(ROOT / folder))
+    module = importlib.import_module("stripe_webhook")
     module.address = serve(module.Handler)
     return module
 
@@ -164,4 +163,4 @@ for variable, value in [("MUSTER_TOKEN_FILE", os.environ["SHOP_TOKEN"]), ("STRIP
     Path(os.environ[variable]).write_text(value)
 os.environ["STRIPE_API_URL"] = f"http://{serve(Api)}"
 os.environ["STRIPE_PLANS"] = ", ".join(f"prod_{name}={name}" for name in PLANS) + ",prod_football=+football,prod_rental="
-handler = load("docs/examples/stripe_webhook.py")
+handler = load(os.environ.get("STRIPE_HANDLER", "docs/examples"))

@@ -8,7 +8,7 @@ use super::simulated::{Rig, Simulated};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Command, Stdio};
 
-fn run(script: &str) {
+fn run(script: &str, variables: &[(&str, &str)]) {
     let root = tests::root();
     let library = root.join(".local/stripe");
     if !library.exists() {
@@ -23,7 +23,8 @@ fn run(script: &str) {
     let mut test = Command::new("python3")
         .arg("-B")
         .arg(root.join("tests/stripe").join(script))
-        .env("PYTHONPATH", std::env::join_paths([library, root.join("docs/examples")]).unwrap())
+        .env("PYTHONPATH", library)
+        .envs(variables.iter().copied())
         .env("PYTHONHASHSEED", "1")
         .env("no_proxy", "*")
         .env("MUSTER_URLS", &context.apis[0])
@@ -53,10 +54,16 @@ fn run(script: &str) {
 
 #[test]
 fn each_situation_gets_the_service_that_was_paid_for() {
-    run("situations.py");
+    run("situations.py", &[]);
+}
+
+#[test]
+fn the_handler_of_the_last_release_still_bills() {
+    let cases = "a_year_gives,the_released_key,a_run_repairs,a_pack_adds,a_credited_year,a_trial_plays,a_lost_dispute";
+    run("situations.py", &[("STRIPE_HANDLER", "tests/released/ed230a70"), ("STRIPE_CASE", cases)]);
 }
 
 #[test]
 fn a_year_of_changes_gives_the_right_service_on_each_day_in_any_order_of_events() {
-    run("year.py");
+    run("year.py", &[]);
 }
