@@ -47,13 +47,16 @@ impl Repeater<'_> {
     pub async fn run(&self) {
         let Generations { fence, projector, .. } = self.generations;
         let mut progress = (projector.read(Projector::last_repeated_change), Instant::now());
+        let mut finished_at = None;
         loop {
             let answers = self.collect().await;
-            let is_complete = answers.silent.is_empty() || answers.finished_at.is_some();
+            // A node that lags behind a busy log would never reach the latest answer.
+            finished_at = finished_at.or(answers.finished_at);
+            let is_complete = answers.silent.is_empty() || finished_at.is_some();
             fence.selections.set_complete(is_complete);
             let changes = self.lost_changes().await;
             let is_done = self.next_batch(&changes).is_none();
-            if is_complete && is_done && answers.finished_at <= Some(projector.read(Projector::applied)) {
+            if is_complete && is_done && finished_at <= Some(projector.read(Projector::applied)) {
                 return;
             }
             let last = projector.read(Projector::last_repeated_change);

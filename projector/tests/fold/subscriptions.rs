@@ -114,7 +114,11 @@ fn a_top_up_extends_from_the_paid_expiry_and_its_refund_removes_only_its_own_tim
     world.accept(signed!(LicenseCancelled { license: id(), ends: Timestamp::ZERO }));
     assert_eq!(license(&world).paid_until(), Some(paid));
     let top_up = signed!(LicenseToppedUp { license: id(), code: code(5_000) });
-    assert_eq!([world.tell(top_up.clone()), world.tell(top_up)], [Outcome::Accepted, Outcome::Duplicate]);
+    let canceled = world.fold.stamp();
+    world.accept(top_up.clone());
+    // The license's credit has waited during the cancellation.
+    let paid = paid.plus_millis(world.fold.stamp().millis_since(canceled));
+    assert_eq!(world.tell(top_up), Outcome::Duplicate);
     assert_eq!((license(&world).expires, reason(&world, &terminal)), (paid.plus_millis(30 * DAY), None));
     world.accept(signed!(SaleVoided { codes: vec![code(5_000)] }));
     assert_eq!((license(&world).expires, world.fold.code(&code(5_000))), (paid, CodeState::Void));

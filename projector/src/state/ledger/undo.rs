@@ -11,7 +11,9 @@ impl Ledger {
         if !self.lacks_timeline() {
             self.resume_pauses(change, now);
         }
-        let ends_cancellation = self.cancellation().is_some_and(|entry| entry.index == change);
+        // Undoing a void or a conversion recalculates, as undoing a refund does.
+        let ends_cancellation =
+            self.cancellation().is_some_and(|entry| entry.index == change && entry.origin == Origin::Stated);
         let interruption = self.interruption(now).filter(|_| ends_cancellation);
         self.remove_entries(change, now);
         self.entries.extend(interruption.map(|fact| Entry::new(change, now, Origin::Derived, fact)));

@@ -35,9 +35,8 @@ impl<C: Cluster> Model<C> {
                     self.books.customers[self.customer].undo.clone().ok_or(Stop::Skipped(NO_CHANGE))?;
                 self.change(version, "undo", json!({ "change": index }))?;
                 let undone = self.license()?;
-                before
-                    .interruptions
-                    .extend(undone.interruption(now).filter(|_| undone.cancels_at != before.cancels_at));
+                let ends_cancellation = version == V2 && undone.cancels_at != before.cancels_at;
+                before.interruptions.extend(undone.interruption(now).filter(|_| ends_cancellation));
                 self.store(self.customer, before);
                 Ok(())
             }
