@@ -112,7 +112,7 @@ impl WorkingState {
         Ok(facts)
     }
 
-    fn is_separate_pause(&self, hold: &HoldId) -> bool {
+    pub(crate) fn is_separate_pause(&self, hold: &HoldId) -> bool {
         hold.name == HoldName::Pause
             && hold.reference.as_ref().is_some_and(|reference| reference.starts_with(SEPARATE_PREFIX))
             && !legacy::isolates_holds(self)

@@ -188,6 +188,10 @@ impl Step<'_> {
 
     /// Erases all reasons, and the references that the ledger has had since `until` or earlier.
     pub(super) fn erase_license_text(&mut self, at: u32, until: LogIndex, key: &ReferenceKey) {
+        // The projector has made up the references of these pauses, and recognizes them by that.
+        let holds = self.state.stored_ledger(at).map(|ledger| ledger.holds()).unwrap_or_default();
+        let separate = holds.into_iter().filter(|hold| self.state.is_separate_pause(&hold.id));
+        let mut own = BTreeSet::from_iter(separate.filter_map(|hold| hold.id.reference));
         let WorkingState { stored, index, .. } = &mut *self.state;
         for number in stored.id_of_license(at).and_then(|id| index.moves_of.get(&id)).into_iter().flatten() {
             if let Some(change) = stored.moves.get_mut(*number) {
@@ -196,9 +200,7 @@ impl Step<'_> {
         }
         if let Some(mut ledger) = stored.stored_ledger(at) {
             let derived = ledger.entries.iter().filter(|entry| entry.origin != Origin::Stated);
-            let own = BTreeSet::from_iter(
-                derived.filter_map(|entry| entry.fact.payment_reference().map(str::to_owned)),
-            );
+            own.extend(derived.filter_map(|entry| entry.fact.payment_reference().map(str::to_owned)));
             let early = ledger.entries.iter_mut().filter(|entry| entry.index <= until);
             let erased =
                 &early.filter_map(|entry| entry.fact.reference_mut().cloned()).collect::<BTreeSet<_>>()

@@ -34,6 +34,20 @@ fn credit_waits_after_a_void() {
 }
 
 #[test]
+fn an_erasure_keeps_a_second_pause_replaceable() {
+    assert_laws_kept([[
+        SubscribeLater(2),
+        Credit(30),
+        PauseLater,
+        Pause(V1, 2),
+        Erase,
+        Pause(V1, 30),
+        PauseLater,
+        Wait(1),
+    ]]);
+}
+
+#[test]
 fn a_void_removes_the_credit_that_a_cancellation_has_stopped() {
     let void = [Cancel(V2, 0), Credit(2), Wait(410), VoidOrder];
     assert_laws_kept(
